@@ -81,7 +81,8 @@ class CheatingPlayer(Selfplay):
 
 def perturbed(net: Net, sigma: float) -> Net:
     """A copy whose weights are multiplied by random factors with this standard deviation."""
-    copy, generator = deepcopy(net).requires_grad_(requires_grad=False), torch.Generator().manual_seed(1)
+    copy = deepcopy(net).requires_grad_(requires_grad=False)
+    generator = torch.Generator().manual_seed(1)
     for weights in copy.parameters():
         weights.mul_(1 + sigma * torch.randn(weights.shape, generator=generator))
     return copy

@@ -71,7 +71,8 @@ def timed(spent: Spent, name: str, work: Callable[[], Any]) -> Any:  # noqa: ANN
 def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> Mapping[str, object]:
     """Play for so many seconds of CPU time."""
     numba.set_num_threads(1)
-    key, spent = ConfigKey.parse(game), Spent()
+    key = ConfigKey.parse(game)
+    spent = Spent()
     # unvalidated: only its search settings are read
     spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
     search = selfplay_settings(spec, by_net=True).search
@@ -84,7 +85,8 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     for _ in range(2 * sims + 4):  # until all games are past their first search
         next(playing)
     spent.clear()
-    judged, started = selfplay.search.counters.evaluated, process_time()
+    judged = selfplay.search.counters.evaluated
+    started = process_time()
     while process_time() - started < seconds:
         next(playing)
     each = 1e6 / (selfplay.search.counters.evaluated - judged)

@@ -71,7 +71,8 @@ def bare_per_s(folder: Path) -> float:
     """Writes per second of a bare loop that appends to one file, with an fsync each."""
     handle = os.open(folder / "bare", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
     content = bytes(BODY_BYTES)
-    count, started = 0, perf_counter()
+    count = 0
+    started = perf_counter()
     while perf_counter() - started < RUN_S:
         os.write(handle, content)
         fsync_file(handle)
@@ -98,7 +99,9 @@ async def waits_s(log: DurableLog, proposers: int, settings: LogWriteLimits) -> 
 
 def against_bound(folder: Path, proposers: int) -> dict[str, float]:
     """Medians over RUNS runs, each between two measurements of the bound."""
-    rates, bounds, shared = [], [], []
+    rates = []
+    bounds = []
+    shared = []
     for run in range(RUNS):
         log = CountingLog(DiskFolder(folder / f"log-{proposers}-{run}"))
         before = bare_per_s(folder)
@@ -117,7 +120,8 @@ def against_bound(folder: Path, proposers: int) -> dict[str, float]:
 
 def with_snapshots(folder: Path) -> dict[str, float]:
     """How long proposals take while snapshots are written."""
-    worst, usual = [], []
+    worst = []
+    usual = []
     for run in range(RUNS):
         waits = asyncio.run(waits_s(DurableLog(DiskFolder(folder / f"snapshots-{run}")), 1, OFTEN))
         worst.append(max(waits))

@@ -38,7 +38,8 @@ def simulate_contest(chances: ArrayLike, rng: np.random.Generator) -> tuple[bool
 
 def growth_rates(players: int, elo: float, dependence: str, trials: int = 20_000) -> tuple[float, float]:
     """The share of contests that the larger net wins, and their mean length; `dependence` is one of MODELS."""
-    chances, rng = chances_of(dependence, elo_to_win_rate(elo, players), players), np.random.default_rng(SEED)
+    chances = chances_of(dependence, elo_to_win_rate(elo, players), players)
+    rng = np.random.default_rng(SEED)
     rate, games = np.mean([simulate_contest(chances, rng) for _ in range(trials)], axis=0)
     return float(rate), float(games)
 

@@ -77,7 +77,8 @@ class PhaseClock:
 
     def play(self, phase: int, rows: npt.NDArray[np.int64]) -> None:
         """Play one random decision in each of the given games, which are all in this phase."""
-        board, states = self.board, self.states
+        board = self.board
+        states = self.states
         started = perf_counter()
         batch_ops.legal_many(*arrays(board.flat, states, rows, self.scratch, self.lists, self.counts))
         listed = perf_counter()

@@ -28,7 +28,9 @@ class MeteredPlayer:
     """A player that counts its decisions and their CPU time."""
 
     def __init__(self, name: str, key: ConfigKey, rng: np.random.Generator) -> None:
-        self.name, self.cpu_s, self.decisions = name, 0.0, 0
+        self.name = name
+        self.cpu_s = 0.0
+        self.decisions = 0
         self._player = build_player(name, key, rng)
         self._player.choose(GameBatch.start(key, 1), np.arange(1))  # loads the kernels
 
@@ -55,11 +57,13 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--sprt", type=float, nargs=2, metavar="ELO")
     options = parser.parse_args()
-    key, rng = options.game, np.random.default_rng(options.seed)
+    key = options.game
+    rng = np.random.default_rng(options.seed)
     one, other = (MeteredPlayer(name, key, rng) for name in options.players)
     test = options.sprt and Sprt(*(expected_share(elo, key.players) for elo in options.sprt))
     openings, _ = choose_openings(key, options.games, options.seed)
-    result, step = MatchResult(str(key), (), ()), SPRT_BLOCKS if test else len(openings)
+    result = MatchResult(str(key), (), ())
+    step = SPRT_BLOCKS if test else len(openings)
     for first in range(0, len(openings), step):
         part = play_match(key, [one] + [other] * (key.players - 1), openings[first : first + step])
         result = MatchResult(part.key, part.names, result.games + part.games)

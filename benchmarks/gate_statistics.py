@@ -86,11 +86,13 @@ class PlainGsprt:
     @staticmethod
     def _distance(blocks: Floats, mean: float) -> Floats:
         excess = np.arange(blocks.shape[-1]) / (blocks.shape[-1] - 1) - mean
-        low, high = np.full(blocks.shape[:-1], -1 / excess[-1]), np.full(blocks.shape[:-1], -1 / excess[0])
+        low = np.full(blocks.shape[:-1], -1 / excess[-1])
+        high = np.full(blocks.shape[:-1], -1 / excess[0])
         for _ in range(30):  # bisection for the root of the slope, which decreases
             middle = (low + high) / 2
             rises = (blocks * excess / (1 + middle[..., None] * excess)).sum(-1) > 0
-            low, high = np.where(rises, middle, low), np.where(rises, high, middle)
+            low = np.where(rises, middle, low)
+            high = np.where(rises, high, middle)
         return np.asarray((blocks * np.log1p(low[..., None] * excess)).sum(-1), np.float64)
 
 
@@ -143,8 +145,10 @@ def independent(shares: Floats) -> Floats:
 def chances_of(model: str, share: float, players: int) -> Floats:
     """Probabilities of k wins in a block, [P + 1]; the mean of k / P is `share`."""
     free = independent(np.full(players, share))
-    alike, even = np.zeros(players + 1), np.zeros(players + 1)
-    alike[0], alike[-1] = 1 - share, share
+    alike = np.zeros(players + 1)
+    even = np.zeros(players + 1)
+    alike[0] = 1 - share
+    alike[-1] = share
     floor = min(int(share * players), players - 1)
     even[floor + 1] = share * players - floor
     even[floor] = 1 - even[floor + 1]
@@ -166,7 +170,8 @@ def play(
     ends = np.cumsum(chances)[:-1] / chances.sum()
     kinds = np.eye(len(chances), dtype=np.int64)
     result = TrialResults(np.zeros(trials, np.int8), np.zeros((trials, len(chances)), np.int64))
-    active, start = np.arange(trials), 0
+    active = np.arange(trials)
+    start = 0
     while len(active) and start < looks.blocks_max:
         at = np.arange(start + 1, start + SPAN + 1)
         wins = np.searchsorted(ends, rng.random((len(active), SPAN)), side="right")
@@ -182,7 +187,8 @@ def play(
         stops = seen[look] if len(seen) else np.full(len(active), SPAN - 1)
         stops = np.where(look < 0, min(SPAN, looks.blocks_max - start) - 1, stops)
         result.counts[active] = counts[rows, stops]
-        active, start = active[look < 0], start + SPAN
+        active = active[look < 0]
+        start = start + SPAN
     return result
 
 
@@ -194,7 +200,8 @@ def rate(hits: NDArray[np.bool_]) -> Report:
 
 def wald_games(sprt: Sprt) -> tuple[float, float]:
     """Mean games of Wald's test of independent games at H0 and at H1, without overshoot."""
-    low, high = log(sprt.beta / (1 - sprt.alpha)), log((1 - sprt.beta) / sprt.alpha)
+    low = log(sprt.beta / (1 - sprt.alpha))
+    high = log((1 - sprt.beta) / sprt.alpha)
     return (
         (sprt.alpha * high + (1 - sprt.alpha) * low) / -kl(sprt.h0, sprt.h1),
         ((1 - sprt.beta) * high + sprt.beta * low) / kl(sprt.h1, sprt.h0),
@@ -265,7 +272,8 @@ def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random
     gauntlet = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     report: Report = {"players": players, "model": model, "candidates": REIGN}
     for name, looks in (("uncapped", LookSchedule()), ("gauntlet", gauntlet)):
-        promoted, games = np.zeros(trials, np.bool_), 0.0
+        promoted = np.zeros(trials, np.bool_)
+        games = 0.0
         for candidate in range(1, REIGN + 1):
             tests = play(Sprt(row.h0, row.h1, alpha_for_nth_candidate(candidate)), chances, trials, looks, rng)
             promoted |= tests.verdicts > 0
@@ -349,7 +357,8 @@ def markdown(report: Report) -> Iterator[str]:
     yield "| " + columns.replace("|", " | ") + " |"
     yield "|" + "---|" * len(columns.split("|"))
     for (opponent, model), rows in grouped(report["rows"], "opponent", "model").items():
-        null, alternative = [row["at_h0"] for row in rows], [row["at_h1"] for row in rows]
+        null = [row["at_h0"] for row in rows]
+        alternative = [row["at_h1"] for row in rows]
         cells = (
             opponent,
             model,
@@ -363,7 +372,8 @@ def markdown(report: Report) -> Iterator[str]:
         yield f"| {' | '.join(cells)} |"
     yield "\n| players | games of a block | uncapped | gauntlet | games per candidate |\n|---|---|---|---|---|"
     for row in report["reigns"]:
-        free, capped = row["uncapped"], row["gauntlet"]
+        free = row["uncapped"]
+        capped = row["gauntlet"]
         yield (
             f"| {row['players']} | {row['model']} | {percent(free)} | {percent(capped)} |"
             f" {free['games_per_candidate']:.0f}, {capped['games_per_candidate']:.0f} |"

@@ -51,13 +51,15 @@ def cluster(seed: int, nodes: int, profile: GossipProfile = LAN, loss: float = 0
 
 def kills(world: GossipSim, count: int) -> tuple[list[float], list[float]]:
     """Let machines vanish one after the other; the time to the first verdict, and from there to the last."""
-    first, spread = [], []
+    first = []
+    spread = []
     for _ in range(count):
         verdicts = DeathRecords(world)
         victim = world.rng.choice(world.alive())
         world.run(world.rng.uniform(5, 8))
         victim.end(vanished=True)
-        began, others = world.now, len(world.alive())
+        began = world.now
+        others = len(world.alive())
         if not world.run(WAIT_S, lambda: len(verdicts.at.get(victim.name, ())) == others):  # noqa: B023 - called at once
             raise SystemExit(f"not every node noticed that {victim.name} vanished")
         times = verdicts.at[victim.name].values()

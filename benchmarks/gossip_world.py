@@ -73,7 +73,8 @@ class SimNode:
     """A machine with one process of a node."""
 
     def __init__(self, name: str, world: "GossipSim", reach: Dialability = Dialability.DIALABLE) -> None:
-        self.name, self.world = name, world
+        self.name = name
+        self.world = world
         self.about = NodeMetadata(addresses=(f"{name}.0:8770",), reach=reach, manifest=bytes(32), champions=bytes(16))
         self.core: GossipProtocol | None = None  # None: no process
         self.vanished = False  # the machine is gone too: nobody says that connections are closed
@@ -93,7 +94,9 @@ class SimNode:
         world = self.world
         self.life += 1
         self.epoch = self.epoch + 1 if epoch is None else epoch
-        self.vanished, self.disturbed_at, self.still_until = False, world.now, 0.0
+        self.vanished = False
+        self.disturbed_at = world.now
+        self.still_until = 0.0
         own = sign_record(self.name, RecordVersion(self.epoch, 0), self.about, self._sign)
         keys = RecordSignerVerifier(self._sign, lambda node, content, signed: signature(node, content) == signed)
         rng = random.Random(world.rng.random())  # noqa: S311 - replayed
@@ -115,7 +118,9 @@ class SimNode:
 
     def end(self, *, vanished: bool = False) -> None:
         """The process is killed; `vanished`: its machine goes too."""
-        self.core, self.vanished, self._backlog = None, vanished, []
+        self.core = None
+        self.vanished = vanished
+        self._backlog = []
         for connections in list(self.links.values()):
             for connection in list(connections):
                 if not vanished:
@@ -129,7 +134,8 @@ class SimNode:
 
     def _go_on(self, life: int) -> None:
         if life == self.life and self.core is not None and self.world.now >= self.still_until:
-            backlog, self._backlog = self._backlog, []
+            backlog = self._backlog
+            self._backlog = []
             if self.world.rng.random() < 0.5:  # it may see to its timers first
                 backlog.insert(0, TimerTick())
             for event in backlog:
@@ -211,7 +217,9 @@ class GossipSim:
     ) -> None:
         self.rng = random.Random(seed)  # noqa: S311 - replayed
         self.now = 1000.0
-        self.profile, self.loss, self.delay_s = profile, loss, delay_s
+        self.profile = profile
+        self.loss = loss
+        self.delay_s = delay_s
         self.nodes: dict[str, SimNode] = {}
         self.cuts: list[tuple[frozenset[str], frozenset[str]]] = []  # nothing gets from the first to the second
         self.watch: Callable[[SimNode, GossipEffect], None] = lambda _node, _effect: None
@@ -381,7 +389,8 @@ class GossipSim:
         )
         if not lost:
             connection.stuck_since = None
-            waiting, connection.waiting = connection.waiting, []
+            waiting = connection.waiting
+            connection.waiting = []
             for sender, _, frame in waiting:
                 sender.bytes -= len(frame) + FRAME_BYTES
                 self.send(connection, sender, frame)

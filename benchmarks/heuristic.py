@@ -29,7 +29,8 @@ from ringrift_core.players.factory import build_player
 from ringrift_core.players.heuristic_scoring import HEURISTIC_V1, score_positions
 from ringrift_core.players.names import EXPERT
 
-SMALL, LARGE = ("square8", "hex8"), ("square19", "hexagonal")
+SMALL = ("square8", "hex8")
+LARGE = ("square19", "hexagonal")
 GAMES = {("random", 2): 200, ("random", 3): 100, ("random", 4): 100, ("greedy", 2): 200}
 GAMES_LARGE = 40
 SEED = 20_000  # far from the seeds of tests and tuning
@@ -79,7 +80,8 @@ def speed(key: str, games: int) -> dict[str, Any]:
     """Decisions judged per second on one core, in random games; judging a decision includes applying it."""
     batch = GameBatch.start(key, games)
     rng = np.random.default_rng(SEED)
-    decisions, spent = 0, 0.0
+    decisions = 0
+    spent = 0.0
     while not batch.over.all():
         batch.advance()
         rows = np.flatnonzero(~batch.over)

@@ -150,7 +150,8 @@ def used_s(process: psutil.Process) -> float:
 
 def learn(run: LearningRun, core_minutes: float, positions: float) -> None:
     """Let the loop of a run work until it has used so much CPU time in all, or its nets have judged so much."""
-    start, before = run.start, run.spent
+    start = run.start
+    before = run.spent
     if before >= core_minutes or run.judged() >= positions:
         return
     place = ["--game", str(start["game"]), "--data-dir", str(run.data)]
@@ -162,7 +163,8 @@ def learn(run: LearningRun, core_minutes: float, positions: float) -> None:
     with (run.folder / "loop.log").open("a") as log:
         loop = subprocess.Popen([RINGRIFT, *words], stdout=log, stderr=log)  # noqa: S603 - our own
     try:
-        process, spent = psutil.Process(loop.pid), before
+        process = psutil.Process(loop.pid)
+        spent = before
         while spent < core_minutes and run.judged() < positions:
             sleep(LOOK_S)
             if loop.poll() is not None:
@@ -206,7 +208,8 @@ def note(run: LearningRun, spent: float) -> None:
 
 def played(run: LearningRun, one: str, other: str, games: int) -> dict[str, float]:
     """The share of games that one player wins against another, with 95 % bounds; played once per run."""
-    path, name = run.folder / "matches.json", f"{one} {other} {games}"
+    path = run.folder / "matches.json"
+    name = f"{one} {other} {games}"
     known = json.loads(path.read_text()) if path.exists() else {}
     if name not in known:
         game = str(run.start["game"])
@@ -227,7 +230,8 @@ def played(run: LearningRun, one: str, other: str, games: int) -> dict[str, floa
 def opponents(run: LearningRun, anchors: Sequence[Path], core_minutes: float) -> Iterator[tuple[str, str]]:
     """Name and player of each opponent after so many core-minutes."""
     yield HEURISTIC, HEURISTIC
-    first, net = next(champions(run.moments), None), net_at(run.moments, core_minutes)
+    first = next(champions(run.moments), None)
+    net = net_at(run.moments, core_minutes)
     if first is not None and first.core_minutes <= core_minutes and first.champion != net:
         yield FIRST, f"{run.net(first.champion or '')}:{SIMS}"
     game = str(run.start["game"])
@@ -268,7 +272,8 @@ def compared(one: LearningRun, other: LearningRun, marks: Sequence[float], games
     """How the nets of a run do against those of another run that are as old in core-minutes."""
     rows: list[dict[str, object]] = []
     for mark in marks:
-        mine, theirs = net_at(one.moments, mark), net_at(other.moments, mark)
+        mine = net_at(one.moments, mark)
+        theirs = net_at(other.moments, mark)
         if mine is not None and theirs is not None:
             share = played(one, f"{one.net(mine)}:{SIMS}", f"{other.net(theirs)}:{SIMS}", games)
             shares = {other.folder.name: share}
@@ -323,7 +328,8 @@ def main() -> None:
             start["begin"] = str(options.begin.absolute())
         (run.folder / "run.json").write_text(json.dumps(start))
     learn(run, options.core_minutes, options.positions)
-    marks, anchors = moments_of_curve(run, options.core_minutes, options.every), options.anchor
+    marks = moments_of_curve(run, options.core_minutes, options.every)
+    anchors = options.anchor
     with ThreadPoolExecutor(os.cpu_count()) as pool:  # each mark is a list of matches of one thread
         rows = [
             row for found in pool.map(lambda mark: curve(run, [mark], anchors, options.games), marks) for row in found

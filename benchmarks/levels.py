@@ -28,7 +28,8 @@ STEP = (0.65, 0.85)  # share of games that a level is to win against the one bel
 
 def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple[int, int]:
     """The games that the first player has won, and all games: at least `games`."""
-    rng, tables = np.random.default_rng(seed), TABLES[key.players]
+    rng = np.random.default_rng(seed)
+    tables = TABLES[key.players]
     players = [load_agent(name, key, device="cpu", deterministic=True).player(rng) for name in names]
     won = played = 0
     for number, table in enumerate(tables):

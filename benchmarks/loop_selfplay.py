@@ -70,7 +70,8 @@ async def loop(asked: argparse.Namespace) -> None:
         "node.data_dir": str(asked.loop), "node.cores": asked.processes, "games": (asked.game,),
         "selfplay.sims": asked.sims, "training.trigger_threshold_games": NEVER,
     }  # fmt: skip
-    settings, folder = load_settings(overrides=overrides).settings, NodeFolder(asked.loop)
+    settings = load_settings(overrides=overrides).settings
+    folder = NodeFolder(asked.loop)
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
     bodies: Sequence[CommandPayload] = (

@@ -80,7 +80,8 @@ class ShardMaker:
         content = columns.to_npz()
         player = ShardPlayer("random", "0" * 64)
         head = ShardHeader(KEY, KEY.players == 2, (player,), {}, 1, "benchmark", made_at)
-        counts, parts = columns.count_totals(), tuple[MergedSourceShard, ...]()
+        counts = columns.count_totals()
+        parts = tuple[MergedSourceShard, ...]()
         if merged > 1:
             stems = (hashlib.sha256(f"{number} {part}".encode()).hexdigest()[:STEM_DIGITS] for part in range(merged))
             samples = (len(game.policy_counts) for game in games)
@@ -116,7 +117,8 @@ def seconds_until(node: NodeProcess, holds: Callable[[int], bool], most_s: float
 
 def cost(node: NodeProcess, seconds: float) -> dict[str, float]:
     """CPU time as a percentage of a core, and the memory at the end."""
-    before, began = cpu_s(node.process), monotonic()
+    before = cpu_s(node.process)
+    began = monotonic()
     sleep(seconds)
     share = (cpu_s(node.process) - before) / (monotonic() - began)
     return {"idle_cpu_percent": round(100 * share, 2), "memory_mb": round(node.process.memory_info().rss / MIB)}
@@ -131,7 +133,8 @@ def main() -> None:
     options = parser.parse_args()
     shards = NodeFolder(options.folder / "node").shards(str(KEY))
     make_folder(shards)
-    maker, now = ShardMaker(shards), datetime.now(UTC)
+    maker = ShardMaker(shards)
+    now = datetime.now(UTC)
     there = sum(path.suffix == MANIFEST_SUFFIX for path in shards.iterdir())
     for number in range(there, options.shards):
         maker.write(number, now - MONTH * (1 - number / options.shards))

@@ -78,7 +78,8 @@ def connection_to(plan: NodeLaunchPlan) -> http.client.HTTPConnection:
 def measure(asked: argparse.Namespace, folder: Path, on_turn: Callable[[str], None]) -> dict[str, Rates]:
     """Measure both sides in turns; return their median rates."""
     nodes = plans(asked, folder / "mesh")
-    loop, first = NodeFolder(folder / "loop"), NodeFolder(nodes[0].folder)
+    loop = NodeFolder(folder / "loop")
+    first = NodeFolder(nodes[0].folder)
     for it in (loop, first):
         make_folder(it.root)
     register_random_net(loop, asked.game)

@@ -68,7 +68,9 @@ class Latencies:
 
 async def ask_regularly(port: int, number: int, path: str, every_s: float, begin: float, end: float) -> Latencies:
     """Send requests at regular intervals over one connection, which is reopened after an error."""
-    times, connection, due = Latencies(), await Connection.open(port, number), begin
+    times = Latencies()
+    connection = await Connection.open(port, number)
+    due = begin
     while due < end:
         await asyncio.sleep(max(0.0, due - monotonic()))
         try:
@@ -188,7 +190,8 @@ def run(seconds: float, clients: int, busy: str, paths: Sequence[str]) -> dict[s
         sleep(QUIET_S)
         alone = (cpu_s(node.process) - used) / QUIET_S  # cores
         sizes = {path: len(node.get(path)) for path in (HEALTH, *paths)}
-        began, before = monotonic(), sum(map(cpu_s, burners))
+        began = monotonic()
+        before = sum(map(cpu_s, burners))
         found = measured(node.process, node.port, clients, paths, seconds)
         with bare_server(sizes) as (process, port):
             bound = measured(process, port, clients, paths, seconds)

@@ -42,7 +42,9 @@ Array = npt.NDArray[Any]
 
 def played_positions(key: ConfigKey, count: int, seed: int = 1) -> Positions:
     """The positions with a choice of whole random games, so that all phases occur."""
-    rng, states, batch = np.random.default_rng(seed), [], GameBatch.start(key, GAMES_AT_ONCE)
+    rng = np.random.default_rng(seed)
+    states = []
+    batch = GameBatch.start(key, GAMES_AT_ONCE)
     found = 0
     while found < count:
         batch.advance()
@@ -58,10 +60,12 @@ def played_positions(key: ConfigKey, count: int, seed: int = 1) -> Positions:
 
 def legal_logits(board: Board, logits: Array, arrays: dict[str, Array]) -> Array:
     """The logits of the legal ids from the output of the graph, as docs/formats/exported-net.md describes it."""
-    ids, rows = arrays["ids"], np.repeat(np.arange(len(logits)), arrays["counts"])
+    ids = arrays["ids"]
+    rows = np.repeat(np.arange(len(logits)), arrays["counts"])
     found = logits[rows, ids]
     for place in np.unique(arrays["member_of"]):
-        action, cells = board.decode(ids[place]), arrays["member_cell"][arrays["member_of"] == place]
+        action = board.decode(ids[place])
+        cells = arrays["member_cell"][arrays["member_of"] == place]
         width = at.REGION_COLOURS if action.kind is ActionKind.REGION else len(board.axes)
         found[place] = logits[rows[place], ids[place] + (cells - action.cell) * width].mean()
     return found
@@ -77,7 +81,8 @@ def session_of(path: Path) -> onnxruntime.InferenceSession:
 def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
     """The largest differences and the positions per second of CPU time; both sides include the encoding."""
     checkpoint = load_checkpoint(net)
-    evaluator, session = make_evaluator(checkpoint.net, torch.device("cpu"), deterministic=True), session_of(exported)
+    evaluator = make_evaluator(checkpoint.net, torch.device("cpu"), deterministic=True)
+    session = session_of(exported)
     parts = split_positions(played_positions(checkpoint.net.key, count), BATCH)
     evaluator.evaluate(parts[0])
     found = dict.fromkeys(("logits", "chances", "lines_and_regions"), 0.0)
@@ -88,7 +93,8 @@ def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
         middle = process_time()
         arrays = evaluator.encode(part)
         logits, chances = session.run(None, {name: arrays[name].astype(np.int32) for name in ("cells", "globals")})
-        ours_s, theirs_s = ours_s + middle - begun, theirs_s + process_time() - middle
+        ours_s = ours_s + middle - begun
+        theirs_s = theirs_s + process_time() - middle
         movers = part.states[part.rows, at.PLAYER] - 1
         by_seat = np.array([np.roll(row, mover) for row, mover in zip(chances, movers, strict=True)])
         found["logits"] = max(found["logits"], float(abs(legal_logits(part.board, logits, arrays) - ours.logits).max()))
@@ -101,7 +107,8 @@ def compare_experts(games: list[str], count: int) -> Iterator[tuple[str, dict[st
     """Export and compare the expert of each game."""
     with tempfile.TemporaryDirectory() as folder:
         for game in games:
-            net, exported = expert_net_path(ConfigKey.parse(game)), Path(folder) / f"{game}.onnx"
+            net = expert_net_path(ConfigKey.parse(game))
+            exported = Path(folder) / f"{game}.onnx"
             export_net(load_checkpoint(net), exported)
             yield game, compare(net, exported, count)
 

@@ -27,7 +27,9 @@ TEMPERATURE = 0.5  # of the games from which the positions are drawn
 
 def sample_positions(key: ConfigKey, evaluator: Evaluator, games: int, rng: np.random.Generator) -> GameBatch:
     """All positions with a choice from games of the policy, shuffled."""
-    batch, player, states = GameBatch.start(key, games), PolicySamplingPlayer("", evaluator, TEMPERATURE, rng), []
+    batch = GameBatch.start(key, games)
+    player = PolicySamplingPlayer("", evaluator, TEMPERATURE, rng)
+    states = []
     play_openings(batch, choose_openings(key, games * key.players, int(rng.integers(1 << 30)))[0])
     batch.advance()
     while len(rows := np.flatnonzero(~batch.over)):
@@ -49,7 +51,8 @@ def compare_targets(
         return search.run(evaluator, slots)
 
     symmetries = rng.choice(batch.board.exact_symmetries[1:], len(batch))
-    one, other = run(batch), run(batch.mapped(symmetries))
+    one = run(batch)
+    other = run(batch.mapped(symmetries))
     order = np.lexsort((batch.map_ids(symmetries, one.legal), np.repeat(slots, np.diff(one.legal.offsets))))
     means = {
         "overlap": np.minimum(one.target[order], other.target).sum() / len(batch),
@@ -67,7 +70,8 @@ def main() -> None:
     parser.add_argument("--positions", type=int, default=200)
     parser.add_argument("--weights", type=float, nargs="+", default=[SELFPLAY_TARGET_WEIGHT], help="of version 2")
     options = parser.parse_args()
-    evaluator, rng = load_evaluator(options.net, options.game).evaluator, np.random.default_rng(1)
+    evaluator = load_evaluator(options.net, options.game).evaluator
+    rng = np.random.default_rng(1)
     batch = sample_positions(options.game, evaluator, options.positions // 2, rng)
     batch = batch.copy(np.flatnonzero(batch.states[:, at.PHASE] == at.PLACEMENT)[: options.positions])
     for version, weight in [(1, None), *((2, weight) for weight in options.weights)]:

@@ -80,7 +80,10 @@ def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[lis
 
 def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> bool:
     """Review games with a planted blunder; whether all were marked in time."""
-    thinker, marked, marks, seconds = PlayEngine(rng), 0, 0, []
+    thinker = PlayEngine(rng)
+    marked = 0
+    marks = 0
+    seconds = []
     for plies, number, cost in islice(with_blunder(player, rng), games):
         begun = process_time()
         mistakes = [it.ply for it in review_game(str(KEY), plies, thinker, lambda _: None).mistakes]
@@ -94,7 +97,9 @@ def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> boo
 
 def measure_puzzles(wanted: int, player: Player, rng: np.random.Generator) -> bool:
     """Find puzzles and search them deeper; whether enough solutions hold."""
-    thinker, holding, finding_s = PlayEngine(rng), 0, 0.0
+    thinker = PlayEngine(rng)
+    holding = 0
+    finding_s = 0.0
     levels: list[str] = []
     for games in count(1):
         plies = played_on(Game.start(KEY), player)

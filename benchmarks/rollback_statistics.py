@@ -36,7 +36,8 @@ from ringrift_core.registry.rollback_policy import (
 
 HOURS = 720
 GAMES_PER_HOUR = 16
-JOBS_PER_HOUR, GAMES_PER_JOB = 4, 8
+JOBS_PER_HOUR = 4
+GAMES_PER_JOB = 8
 CHUNK = 500  # months simulated at once: what fits into memory
 LIMITS = RollbackThresholds()
 Counts = npt.NDArray[np.int64]
@@ -138,7 +139,8 @@ def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget
     gains [months, hours, stakes]: what the log capital gains; above [.., months, hours]: scores above the claim, one of
     which must be negative over the last window for a test of recent games; played [months, hours]: number of games.
     """
-    capital, games = _summed(gains), _summed(played)
+    capital = _summed(gains)
+    games = _summed(played)
     surplus = np.stack([_summed(scores) for scores in above])
     window = round(LIMITS.elo_drop_window_hours)
     found = np.full(len(played), np.inf)

@@ -45,7 +45,8 @@ def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: in
     match = played(run, f"{path}:{SIMS}", OPPONENT, games)
     elo, low, high = (win_rate_to_elo(match[name]) for name in ("share", "low", "high"))
     sims = SIMS_MIN if core_minutes is None else int(run.settings.get("selfplay.sims", SIMS_MIN))
-    samples, error = header["train"]["samples_total"], (high - low) / (2 * Z)
+    samples = header["train"]["samples_total"]
+    error = (high - low) / (2 * Z)
     return RatedNet(header["arch"], sims, core_minutes, samples, round(elo), round(error))
 
 

@@ -17,7 +17,8 @@ from ringrift_core.evaluation.elo_conversion import ELO_SCALE
 from ringrift_core.nn.net_cost import inference_multiplications
 
 GAME = "hex8_2p"
-UNIT_SIZE, UNIT_SAMPLES = "nano", 1e6
+UNIT_SIZE = "nano"
+UNIT_SAMPLES = 1e6
 
 
 @dataclass(frozen=True, slots=True)

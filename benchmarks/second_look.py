@@ -47,11 +47,9 @@ SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight ne
 
 def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: int) -> None:
     """Print the costs and the shares of odd decisions."""
-    nets, book, rng = (
-        (net, perturbed(net, CHANGE)),
-        OpeningBook.of(net.key, BOOK_BY_SEARCH[search]),
-        np.random.default_rng(1),
-    )
+    nets = (net, perturbed(net, CHANGE))
+    book = OpeningBook.of(net.key, BOOK_BY_SEARCH[search])
+    rng = np.random.default_rng(1)
     examiners = [make_decision_checker(each, NET_SIMS, search) for each in nets]
     for name in precisions:
         players = [
@@ -62,7 +60,8 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         played = play_match(net.key, players, book.draw(games // net.key.players, 2)).games
         print(f"{len(played)} games in {name}: {process_time() - began:.1f} s")
         for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
-            began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
+            began = process_time()
+            by = examiners if who == "the same nets" else examiners[::-1]
             result = recompute_decisions(book, played, dict(enumerate(by)), rng)
             print(
                 f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; "
@@ -73,7 +72,8 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
 def measure_selfplay(net: Net, precisions: Sequence[str], spec: SelfplaySpec) -> None:
     """Print how often each kind of machine is the nearer and the farther one."""
     successor = perturbed(net, CHANGE)
-    exact, fast = evaluator_in("fp32", net), evaluator_in("int8", net)
+    exact = evaluator_in("fp32", net)
+    fast = evaluator_in("int8", net)
     wrong = evaluator_in("int8", perturbed(net, LARGE_CHANGE))
     for name in precisions:
         audit(name, spec, [(evaluator_in(name, net), exact)])
@@ -89,9 +89,11 @@ def audit(
     label: str, spec: SelfplaySpec, nets: Sequence[tuple[Evaluator, Evaluator]], kind: type[Selfplay] = Selfplay
 ) -> None:
     """Play with `nets` in turn, each as the player and the auditor evaluate it, and print the comparison."""
-    key, settings = ConfigKey.parse(spec.game), selfplay_settings(spec, by_net=True)
+    key = ConfigKey.parse(spec.game)
+    settings = selfplay_settings(spec, by_net=True)
     selfplay = kind(key, [nets[0][0]], settings, slots=spec.games, seed=spec.seed)
-    ticks, finished = selfplay.play(iter(range(spec.games))), defaultdict[int, list[PlayedGame]](list)
+    ticks = selfplay.play(iter(range(spec.games)))
+    finished = defaultdict[int, list[PlayedGame]](list)
     ticks_per_sample = round(settings.sims + settings.cheap_sims * (1 / settings.full_share - 1))
     for turn, (player, _) in cycle(enumerate(nets)):
         selfplay.change([player])
@@ -101,9 +103,11 @@ def audit(
     head = ShardHeader(
         key, key.players == 2, (ShardPlayer("net", "0" * 64),), asdict(settings), 1, "", datetime.now(UTC)
     )
-    totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
+    totals = defaultdict[str, AuditCounts](AuditCounts)
+    rng = np.random.default_rng(spec.seed)
     for turn, games in finished.items():
-        shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
+        shard = read_shard(write_shard(spec.out / label, games, head))
+        auditor = nets[turn][1]
         totals[label] += repeated_searches.audit_by_repeat_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))

@@ -79,9 +79,12 @@ class Side:
         """Let this side play for one turn, and return its rates."""
         self.signal(signal.SIGCONT)
         self.listen(self.warm_s)
-        made_before, before, began = self.made, self._cpu_s(), perf_counter()
+        made_before = self.made
+        before = self._cpu_s()
+        began = perf_counter()
         self.listen(seconds)
-        took_s, after = perf_counter() - began, self._cpu_s()
+        took_s = perf_counter() - began
+        after = self._cpu_s()
         made = self.made - made_before
         self.signal(signal.SIGSTOP)
         jobs_s, others_s = (after[it] - before[it] for it in (0, 1))
@@ -116,7 +119,8 @@ def register_random_net(folder: NodeFolder, game: str) -> str:
     from ringrift_core.nn.net import Net  # noqa: PLC0415
 
     torch.manual_seed(1)
-    path, now = folder.root / "net.pth", datetime.now(UTC)
+    path = folder.root / "net.pth"
+    now = datetime.now(UTC)
     save_checkpoint(path, Net(ConfigKey.parse(game), "nano", NET_VERSION), CheckpointMetadata(1, now.isoformat()))
     return ModelRegistry(folder.models).register(path, now).sha256
 

@@ -90,7 +90,8 @@ async def play(session: aiohttp.ClientSession, url: str, game: Game, effort: dic
 
 def is_right(game: Game, move: dict[str, Any]) -> bool:
     """Play an answer, and check that it describes this game."""
-    seat, before = game.player, len(game.plies)
+    seat = game.player
+    before = len(game.plies)
     try:
         game.play(move["ply"]["text"])
     except RulesError:
@@ -103,9 +104,11 @@ def is_right(game: Game, move: dict[str, Any]) -> bool:
 def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -> dict[str, float]:
     """What `ringrift match NET,NET` does, without its start."""
     players = [build_player(f"{net}:{sims}", key, np.random.default_rng(seat)) for seat in range(key.players)]
-    begun, begun_cpu = monotonic(), process_time()
+    begun = monotonic()
+    begun_cpu = process_time()
     result = play_match(key, players, openings)
-    cpu_s, wall_s = process_time() - begun_cpu, monotonic() - begun
+    cpu_s = process_time() - begun_cpu
+    wall_s = monotonic() - begun
     moves = -key.players * sum(len(it.choices) for it in openings)
     for played in result.games:
         game = Game.start(key)
@@ -125,10 +128,14 @@ def matches_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening],
 
 async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dict[str, float]:
     """Play all games at once."""
-    tally, begun, begun_cpu = ServeStats(), monotonic(), server.cpu_s()
+    tally = ServeStats()
+    begun = monotonic()
+    begun_cpu = server.cpu_s()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
         await asyncio.gather(*(play(session, f"{server.url}/move", it, {"sims": sims}, tally) for it in games))
-    moves, cpu_s, wall_s = len(tally.seconds), server.cpu_s() - begun_cpu, monotonic() - begun
+    moves = len(tally.seconds)
+    cpu_s = server.cpu_s() - begun_cpu
+    wall_s = monotonic() - begun
     speed = {"moves": moves, "per_cpu_s": round(moves / cpu_s, 1), "per_s": round(moves / wall_s, 1)}
     return speed | times_of(tally.seconds) | {"wrong": tally.wrong, "failed": len(tally.failed)}
 
@@ -137,7 +144,8 @@ async def with_faults(
     server: ServeProcess, new_game: Callable[[], Game], games: int, effort: dict[str, int], net: Path
 ) -> dict[str, float]:
     """Keep `games` games going while things happen to the server; `net` is the file of its champion."""
-    tally, faults = ServeStats(), []
+    tally = ServeStats()
+    faults = []
 
     async def player(session: aiohttp.ClientSession) -> None:
         for _ in count():
@@ -152,7 +160,8 @@ async def with_faults(
         replaced = monotonic()
         newer.replace(net)
         await asyncio.sleep(STEADY_S)
-        steady, sims = list(tally.seconds), float(np.mean(tally.sims))
+        steady = list(tally.seconds)
+        sims = float(np.mean(tally.sims))
         for fault in (server.kill_worker, server.kill_and_restart):
             begun = monotonic()
             await asyncio.to_thread(fault)
@@ -200,7 +209,8 @@ def main() -> None:
             speed = asyncio.run(serve_speed(server, [opened(key, it) for it in openings], asked.sims))
             ratios = {name: round(speed["per_s"] / it["per_s"], 2) for name, it in peers.items()}
             print(json.dumps({"game": str(key), **peers, "serve": speed, "ratios": ratios}), flush=True)
-            others, effort = cycle(choose_openings(key, 20 * asked.games, 2)[0]), {"sims": asked.sims, "ms": asked.ms}
+            others = cycle(choose_openings(key, 20 * asked.games, 2)[0])
+            effort = {"sims": asked.sims, "ms": asked.ms}
             faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), asked.games, effort, net))
     print(json.dumps({"promised_ms": asked.ms, **faults}))
     sys.exit(1 if any(it[name] for it in (speed, faults) for name in ("wrong", "failed")) else 0)

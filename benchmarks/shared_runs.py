@@ -32,8 +32,10 @@ from ringrift_core.training.replay_window.window_builder import ShardReader, bui
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 CPU = torch.device("cpu")
-BATCH, RATE = 64, 1e-3
-OUTER_RATE, OUTER_MOMENTUM = 0.7, 0.9
+BATCH = 64
+RATE = 1e-3
+OUTER_RATE = 0.7
+OUTER_MOMENTUM = 0.9
 
 
 class BaselineMerger(DeltaMerger):
@@ -64,11 +66,13 @@ def shared(
     merger_type: type[DeltaMerger] = DeltaMerger,
 ) -> Net:
     """The net of a run in which each machine makes `steps`."""
-    settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // DILOCO_ROUNDS
+    settings = TrainerSettings(steps=machines * steps, learning_rate=RATE)
+    each = steps // DILOCO_ROUNDS
     first, *helpers = (Trainer(deepcopy(net).requires_grad_(), settings, CPU) for _ in range(machines))
     merger = merger_type()
     for _ in range(DILOCO_ROUNDS):
-        start, rate = first.flat_weights(), first.learning_rate_at(first.step_number + each // 2)
+        start = first.flat_weights()
+        rate = first.learning_rate_at(first.step_number + each // 2)
         for _ in range(each):
             first.step(*next(batches))
         changes = [WeightDelta(first.flat_weights() - start, each)]
@@ -98,9 +102,12 @@ def main() -> None:
     numba.set_num_threads(1)
     torch.set_num_threads(1)
     torch.manual_seed(asked.seed)
-    key, store, steps = ConfigKey.parse(asked.game), ShardReader((asked.shards,)), asked.steps
+    key = ConfigKey.parse(asked.game)
+    store = ShardReader((asked.shards,))
+    steps = asked.steps
     stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
-    builder, kept = BatchTensorBuilder(key, CPU), stream.validation_samples()
+    builder = BatchTensorBuilder(key, CPU)
+    kept = stream.validation_samples()
     held = builder.build_tensors(kept, np.zeros(len(kept), np.int64))
     with open_batch_feed(stream, builder, Rank(), 0, loaders=0) as batches:
         parent = trained(Net(key, asked.size, NET_VERSION), batches, asked.before, 2 * RATE)

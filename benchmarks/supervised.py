@@ -57,14 +57,13 @@ class Variant(BaseModel, extra="forbid"):
 
 def load_samples(folder: Path) -> tuple[TrainingSamples, TrainingSamples]:
     """The samples for training, and those of held-out games."""
-    training, held_out = [], []
+    training = []
+    held_out = []
     for path in sorted(folder.rglob("*.npz")):
         shard = read_shard(path)
         samples = shard.samples(0, len(shard))
-        rows, is_held = (
-            add_training_targets(samples, TrainerSettings(steps=1).root_share),
-            samples.row_of[:, 0] % HELD_OUT_EVERY == 0,
-        )
+        rows = add_training_targets(samples, TrainerSettings(steps=1).root_share)
+        is_held = samples.row_of[:, 0] % HELD_OUT_EVERY == 0
         training.append(rows.select(np.flatnonzero(~is_held)))
         held_out.append(rows.select(np.flatnonzero(is_held)))
     return concatenate_samples(training), concatenate_samples(held_out)
@@ -76,13 +75,15 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
     net = Net(key, variant.size, variant.version)
     if variant.parent is not None:
         net = upgrade_net_version(load_checkpoint(variant.parent, key).net, variant.version)
-    rng, builder = np.random.default_rng(variant.seed), BatchTensorBuilder(key, CPU, net.arch.version)
+    rng = np.random.default_rng(variant.seed)
+    builder = BatchTensorBuilder(key, CPU, net.arch.version)
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
     rows = rows.select(np.arange(len(rows))[: variant.samples])
     trainer.step(
         *builder.build_tensors(rows.select(np.arange(2)), np.zeros(2, np.int64)), rate=0.0
     )  # loads the kernels
-    started, draws = process_time(), draw_weighted_indices(rows, rng)
+    started = process_time()
+    draws = draw_weighted_indices(rows, rng)
     while (spent_s := process_time() - started) < variant.seconds:
         chosen, draws = np.split(
             draws if len(draws) >= variant.batch else draw_weighted_indices(rows, rng), [variant.batch]
@@ -95,8 +96,10 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
 @torch.no_grad()
 def validate(net: Net, rows: TrainingSamples) -> dict[str, float]:
     """The policy and value losses, and the share of value units that are never positive."""
-    builder, forward = BatchTensorBuilder(net.key, CPU, net.arch.version), CpuTrainingNet(net)
-    means, peaks = [], []
+    builder = BatchTensorBuilder(net.key, CPU, net.arch.version)
+    forward = CpuTrainingNet(net)
+    means = []
+    peaks = []
     with net.win.register_forward_pre_hook(lambda _, inputs: peaks.append(inputs[0].amax(0))):
         for chosen in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):
             inputs, targets = builder.build_tensors(rows.select(chosen), np.zeros(len(chosen), np.int64))
@@ -123,7 +126,8 @@ def main() -> None:
     torch.set_num_threads(1)
     training, held_out = load_samples(arguments.shards)
     for number, variant in enumerate(variants, 1):
-        trainer, path = train(arguments.game, variant, training), arguments.out / f"{number}.pth"
+        trainer = train(arguments.game, variant, training)
+        path = arguments.out / f"{number}.pth"
         save_checkpoint(path, trainer.average, CheckpointMetadata(1, datetime.now(UTC).isoformat()))
         result = {"net": str(path), "steps": trainer.step_number, **validate(trainer.average, held_out)}
         print(json.dumps(variant.model_dump(mode="json", exclude_unset=True) | result), flush=True)

@@ -47,7 +47,8 @@ def finish_turns(start: GameBatch, player: Player) -> GameBatch:
 
 def needs_defence(game: GameBatch) -> bool:
     """Whether some ways to finish the turn of one game are safe, but only a few."""
-    seat, turn = game.mover[0], game.states[0, at.TURN]
+    seat = game.mover[0]
+    turn = game.states[0, at.TURN]
     endings: list[npt.NDArray[np.int16]] = []
     while len(endings) + len((legal := game.legal()).ids) <= ENDINGS_MAX:
         game = game.copy(np.repeat(np.arange(len(game)), np.diff(legal.offsets)))
@@ -70,7 +71,9 @@ def main() -> None:
     parser.add_argument("--positions", type=int, default=200, help="of each kind, at most")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    key, count, rng = options.game, options.positions, np.random.default_rng(options.seed)
+    key = options.game
+    count = options.positions
+    rng = np.random.default_rng(options.seed)
     batch = sample_positions(key, load_evaluator("expert-v1", key).evaluator, 2 * count, rng)
     is_won = has_win(batch)
     wins = batch.copy(np.flatnonzero(is_won & (batch.states[:, at.ACTED] == 0))[:count])

@@ -28,7 +28,8 @@ SAMPLES = 300 * 256  # that the training draws
 
 def cost(folder: Path, rows: int) -> dict[str, float]:
     """The time that it takes in this process, which must be a new one, and how many rows it reads."""
-    store, choice = ShardReader((folder,)), ShardSelector(rows, SAMPLES, seed=1)
+    store = ShardReader((folder,))
+    choice = ShardSelector(rows, SAMPLES, seed=1)
     began = process_time()
     window = build_replay_window(store, KEY, datetime.now(UTC), None, choice)
     return {"rows": rows, "read_rows": window.sample_count, "cpu_s": round(process_time() - began, 2)}
@@ -41,7 +42,9 @@ def main() -> None:
     parser.add_argument("--shards", type=int, nargs="+", default=[1000, 4000, 16_000])
     options = parser.parse_args()
     make_folder(options.folder)
-    maker, now, found = ShardMaker(options.folder, max(options.shards)), datetime.now(UTC), list[dict[str, float]]()
+    maker = ShardMaker(options.folder, max(options.shards))
+    now = datetime.now(UTC)
+    found = list[dict[str, float]]()
     for count in sorted(options.shards):
         for number in range(len(list_shard_paths(options.folder)), count):
             maker.write(number, now - MONTH * (1 - number / max(options.shards)), merged=PARTS_MAX)

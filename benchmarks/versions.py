@@ -69,7 +69,8 @@ def compared(name: str, ours: Path, other: Path, caches: Path, runs: int) -> Map
         for checkout, cache in [(ours, "ours"), (other, "other")][:: 1 if number % 2 else -1]:
             pair[cache] = measured(checkout, caches / cache, name)
         ratios.append(log(pair["ours"] / pair["other"]))
-    middle, half = mean(ratios), float(student.ppf(0.975, runs - 1)) * stdev(ratios) / sqrt(runs)
+    middle = mean(ratios)
+    half = float(student.ppf(0.975, runs - 1)) * stdev(ratios) / sqrt(runs)
     interval = [round(exp(middle - half), 3), round(exp(middle + half), 3)]
     return {"work": name, "times_as_fast": round(exp(middle), 3), "interval": interval, "runs": runs}
 

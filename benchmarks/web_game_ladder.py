@@ -68,8 +68,13 @@ def play_game(
     key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: WebCallerKind, number: int
 ) -> Generator[SearchQuery, SearchResult | None, Outcome]:
     """Play one game; its number selects the seats and the seed."""
-    start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
-    position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
+    start = Game.start(key, swap=False)
+    rng = np.random.default_rng(number)
+    upper_seat = 1 + number % 2
+    position = Position(start.board, start.row)
+    decisions = []
+    has_long_line = False
+    claim_turn = 0
     while legal := position.legal_decisions():
         reset_last_standing_rounds(position.state)
         has_claimed_region = claim_turn == position.fields[at.TURN]
@@ -95,7 +100,9 @@ def measure_pair(
     results: Path | None = None,
 ) -> dict[str, Any]:
     """The score of a difficulty; batches in `results` are reused if they had the same players."""
-    start_s, net, outcomes = process_time(), judges.get(key, EXPERT_V1), []
+    start_s = process_time()
+    net = judges.get(key, EXPERT_V1)
+    outcomes = []
     upper, lower = (TierPlayer(LADDER[level], net, inf) for level in (difficulty, difficulty - STEP))
     stored = json.loads(results.read_text("utf-8")) if results and results.exists() else {}
     for first in range(0, games, BATCH_GAMES):
@@ -129,7 +136,8 @@ def main() -> int:
     keys = list(map(ConfigKey.parse, options.keys))
     if any(key.players != 2 for key in keys):
         parser.error("choose games with two players")
-    judges, has_passed = EvaluatorCache("cpu"), True
+    judges = EvaluatorCache("cpu")
+    has_passed = True
     for difficulty in list(LADDER)[STEP:]:
         for key in keys:
             score = measure_pair(judges, key, difficulty, options.caller, options.games, options.results)

@@ -28,14 +28,17 @@ GRACE_S = 1.0
 
 def generate_requests(key: str) -> list[dict[str, object]]:
     """Requests for placements and moves, from the first to the last one of a random game."""
-    game, rng, choices = Game.start(key, swap=False), np.random.default_rng(1), []
+    game = Game.start(key, swap=False)
+    rng = np.random.default_rng(1)
+    choices = []
     while legal := game.legal_decisions():
         played = len(game.plies)
         game.decide_legal(int(rng.choice(legal)))
         if len(legal) > 1 and any(ply[0] in "PMCK" for ply in game.plies[played:]):
             choices.append(played)
     selected = [choices[int(index)] for index in np.linspace(0, len(choices) - 1, CONCURRENCY)]
-    web_game, requests = WebGame(Game.start(key, swap=False), with_snapshots=True), []
+    web_game = WebGame(Game.start(key, swap=False), with_snapshots=True)
+    requests = []
     for number, ply in enumerate(game.plies):
         requests += [web_game.build_request() for _ in range(selected.count(number))]
         web_game.play(ply)
@@ -44,7 +47,9 @@ def generate_requests(key: str) -> list[dict[str, object]]:
 
 def measure(server: ServeProcess, key: str) -> bool:
     """Print the latencies of one game; whether all are within their limits."""
-    requests, slowest_s, has_passed = generate_requests(key), {}, True
+    requests = generate_requests(key)
+    slowest_s = {}
+    has_passed = True
     for difficulty, tier in LADDER.items():
         bodies = [msgspec.json.encode(request | {"difficulty": difficulty}) for request in requests]
         start = monotonic()

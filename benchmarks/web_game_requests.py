@@ -47,7 +47,9 @@ class WebGame:
 
     def build_request(self, difficulty: int = 5, caller: WebCallerKind = WebCallerKind.SERVER) -> dict[str, Any]:
         """The body of `/ai/move` for the current position."""
-        game, state, keys = self.game, self.game.state(), self._keys
+        game = self.game
+        state = self.game.state()
+        keys = self._keys
         game_state = {
             "id": "generated",
             "boardType": game.board.board_type,

@@ -45,7 +45,8 @@ def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines:
     cosines = [torch.cosine_similarity(own.weights, it.weights.float(), 0) for own, *rest in rounds for it in rest]
     print("cosines of honest changes (min, median, max):", np.percentile(cosines, [0, 50, 100]).round(2))
     for name, falsify in HELPERS.items():
-        validators, rejected = defaultdict[int, DeltaValidator](DeltaValidator), dict[int, int]()
+        validators = defaultdict[int, DeltaValidator](DeltaValidator)
+        rejected = dict[int, int]()
         for number, (own, *changes) in enumerate(rounds, 1):
             for helper, change in enumerate(changes):
                 try:
@@ -57,7 +58,8 @@ def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines:
 
 def measure_rounding(first: Net, stream: SampleStream, runs: int, steps: int) -> None:
     """Print the held-out loss after successive runs on the same batches, with and without rounding after each."""
-    builder, samples = BatchTensorBuilder(first.key, CPU), stream.validation_samples()
+    builder = BatchTensorBuilder(first.key, CPU)
+    samples = stream.validation_samples()
     held_out = builder.build_tensors(samples, np.zeros(len(samples), np.int64))
     for is_rounded in (False, True):
         net = deepcopy(first)
@@ -84,7 +86,8 @@ def main() -> None:
     torch.manual_seed(args.seed)
     torch.set_num_threads(1)
     numba.set_num_threads(1)
-    net, store = load_checkpoint(args.net).net, ShardReader((args.shards,))
+    net = load_checkpoint(args.net).net
+    store = ShardReader((args.shards,))
     net = grow_net(net, args.size) if args.size else net
     stream = SampleStream(store, build_replay_window(store, net.key, datetime.now(UTC), None), BATCH, args.seed, 0.05)
     if args.machines > 1:

@@ -87,9 +87,15 @@ class LocalNode:
         breaker: CircuitBreaker,
     ) -> None:
         """`breaker` is that of this node's calls to the others."""
-        self.name, self.session = settings.local.node.node_id, run.own.session
-        self.live_settings, self.folder, self.consensus, self.launcher = settings, folder, consensus, launcher
-        self.own_record, self.clock, self.router = run.own, run.clock, run.router
+        self.name = settings.local.node.node_id
+        self.session = run.own.session
+        self.live_settings = settings
+        self.folder = folder
+        self.consensus = consensus
+        self.launcher = launcher
+        self.own_record = run.own
+        self.clock = run.clock
+        self.router = run.router
         self._breaker = breaker
         self._proposers: dict[str, Proposer] = {}
         self.report_listeners: list[OnReport] = []  # called with every report of every job; they must not raise
@@ -177,7 +183,8 @@ class LocalNode:
 
     def create_supervisor(self, services: Sequence[Service]) -> Supervisor:
         """Create a supervisor for some of this node's services; `async with` runs them."""
-        rng, events = np.random.default_rng(self.session), ServiceEventPublisher(self.router, self.name)
+        rng = np.random.default_rng(self.session)
+        events = ServiceEventPublisher(self.router, self.name)
         self.supervisors.append(Supervisor(services, rng, on_change=events))
         return self.supervisors[-1]
 
@@ -197,7 +204,8 @@ class LocalNode:
     def unfit_nodes(self) -> Mapping[str, str]:
         """Nodes that get no jobs now, and why."""
         at = self.membership.stall_adjusted_now(time.monotonic())
-        unfit, own = self.membership.unfit_nodes(self.state, at), self.machine.unfit_message
+        unfit = self.membership.unfit_nodes(self.state, at)
+        own = self.machine.unfit_message
         return unfit | {self.name: own} if own else unfit
 
     def node_schemas(self) -> Mapping[str, int]:
@@ -207,7 +215,8 @@ class LocalNode:
     @property
     def report(self) -> NodeReport:
         """This node's machine, jobs and installed champions now."""
-        progress, installed = self.membership.own_job_progress(), self.installer.installed
+        progress = self.membership.own_job_progress()
+        installed = self.installer.installed
         return build_node_report(self.session, self.machine, self.jobs, progress, installed, self._breaker)
 
     @property

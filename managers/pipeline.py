@@ -130,8 +130,12 @@ class Pipeline:
     """The learning loop of one node; `async with` runs it, leaving it stops and requeues all jobs."""
 
     def __init__(self, node: LocalNode, files: FileExchange, duty: frozenset[str] = EVERYTHING) -> None:
-        settings, consensus, clock = node.live_settings, node.consensus, node.clock
-        self.node, self.files, self.duty = node, files, duty
+        settings = node.live_settings
+        consensus = node.consensus
+        clock = node.clock
+        self.node = node
+        self.files = files
+        self.duty = duty
         self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
         self.start_hooks: list[Tick] = []  # awaited before any service runs, if this node leads from the start
         self._wakes: set[asyncio.Event] = set()
@@ -149,7 +153,8 @@ class Pipeline:
         self._own_training = LocalTrainingRunner(node.jobs, files.inputs, node, node.machine)
 
         # deciders
-        quarantine, withdrawn = node.membership.reliability.quarantine, files.guest_withdrawal_times
+        quarantine = node.membership.reliability.quarantine
+        withdrawn = files.guest_withdrawal_times
         self.evidence = GauntletVerifier(node.folder, node.launcher, node, quarantine, withdrawn=withdrawn)
         self.promotions = PromotionController(settings, self.evidence.read_result, self.evidence.find_promotion_blocker)
 
@@ -170,7 +175,8 @@ class Pipeline:
         node.duties.add_pre_poll_hook(self._update_learning_duties)
 
         self.supervisor = node.create_supervisor(self._build_services())
-        self._stack, self._work = AsyncExitStack(), asyncio.TaskGroup()
+        self._stack = AsyncExitStack()
+        self._work = asyncio.TaskGroup()
 
     async def __aenter__(self) -> Self:
         self.node.machine.resources = await asyncio.to_thread(self._resources.measure)  # for the first heartbeat
@@ -228,7 +234,8 @@ class Pipeline:
     @property
     def lost(self) -> Mapping[str, str]:
         """The current nets that no node can send, by configuration; only the leader knows them."""
-        lost, learners = self.files.lost, self.node.state.learners.values()
+        lost = self.files.lost
+        learners = self.node.state.learners.values()
         return {it.game: it.current for it in learners if it.current is not None and it.current in lost}
 
     @property
@@ -375,7 +382,8 @@ class Pipeline:
         if not self.node.is_leader:
             self.node.status.waits.pop(name, None)
             return
-        state, now = replace_lost_nets(self.node.state, self.files.lost), self.node.clock()
+        state = replace_lost_nets(self.node.state, self.files.lost)
+        now = self.node.clock()
         decision = await asyncio.to_thread(decide, state, now) if in_thread else decide(state, now)
         await self._propose_decision(name, self.node.leader_proposer(name), decision)
 
@@ -412,7 +420,8 @@ class Pipeline:
         return decide_experiments(node.settings, state, now, node.unfit_nodes, self.files.guest_withdrawal_times())
 
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
-        dispatcher, unfit = self.deciders.dispatcher, self.node.unfit_nodes
+        dispatcher = self.deciders.dispatcher
+        unfit = self.node.unfit_nodes
         reason = unfit.get(self.node.name)
         waits = tuple(wait_condition(game, "jobs", reason) for game in self.node.settings.active_games if reason)
         decision = dispatcher.decide(self._filter_dispatchable(state), now, unfit, self.node.machines)
@@ -480,7 +489,8 @@ class Pipeline:
         return "DATA_COUNTER" in self.duty and self.files.game_counter.counts_own_games(self.node.state)
 
     def _update_learning_duties(self) -> None:
-        node, state = self.node, self.node.state
+        node = self.node
+        state = self.node.state
         if self.duty != EVERYTHING or not (node.is_leader or node.name in state.voters):
             self._learning.update(None)
         elif self._is_due("learning duties", MONITOR_S):
@@ -498,7 +508,8 @@ class Pipeline:
             self._learning.update(snapshot)
 
     async def _watch_resources(self) -> None:
-        node, machine = self.node, self.node.machine
+        node = self.node
+        machine = self.node.machine
         before = machine.resources
         machine.resources = await asyncio.to_thread(self._measure_resources)
         if machine.unfit_message and (before is None or not before.unfit):
@@ -520,7 +531,8 @@ class Pipeline:
             self._weights = weights
 
     async def _install_champions(self) -> None:
-        state, now = self.node.state, self.node.clock()
+        state = self.node.state
+        now = self.node.clock()
         champions = [(it.game, it.current_reign, it.blocked, it.rollbacks) for it in state.learners.values()]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
@@ -555,7 +567,8 @@ class Pipeline:
 
     async def _join_and_claim_if_elected(self) -> None:
         """Join with this session, which ends the node's earlier leases; claim leadership after a won election."""
-        node, proposer = self.node, self.node.proposer("MEMBERSHIP")
+        node = self.node
+        proposer = self.node.proposer("MEMBERSHIP")
         member = node.state.members.get(node.name)
         if member is None or member.session < node.session:
             join = await asyncio.to_thread(build_join_command, node.settings, self._resources, node.own_record)

@@ -43,7 +43,8 @@ def iter_samples(
     if game is None and any(root.glob("*.npz")):
         raise InvalidArgumentError('a folder of shards may hold several games; specify one, such as game="hex8_2p"')
     key = ConfigKey.parse_typed(game or infer_game(root))
-    seen, count = set[str](), 0
+    seen = set[str]()
+    count = 0
     for shard in _read_shards(list_shard_folders(root, str(key)) if is_data_dir(root) else [root], key):
         for span in _unseen_game_ranges(shard, seen, batch_games):
             games = span if max_games is None else span[: max_games - count]
@@ -58,7 +59,8 @@ def iter_samples(
 
 def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
     """Lists the folders again if a shard has vanished, because a running node merges small shards into new ones."""
-    visited, has_changed = set[str](), True
+    visited = set[str]()
+    has_changed = True
     while has_changed:
         scanner = ShardScanner(folders, key)
         scanner.read_all_manifests()
@@ -84,7 +86,8 @@ def _unseen_game_ranges(shard: Shard, seen: set[str], length_max: int) -> Iterat
         seen.add(game_id)
     stop = 0
     for is_new, run in groupby(flags):
-        start, stop = stop, stop + len(list(run))
+        start = stop
+        stop = stop + len(list(run))
         if is_new:
             yield from (range(first, min(first + length_max, stop)) for first in range(start, stop, length_max))
 

@@ -112,12 +112,14 @@ class RingRiftEnv(AECEnv[str, Observation, int | None]):
 
     def observe(self, agent: str) -> Observation:
         """The position; the mask is empty unless this agent is to move."""
-        game, players = self.game, len(self.possible_agents)
+        game = self.game
+        players = len(self.possible_agents)
         # Unlike GameBatch.observe, the encoder starts no threads, so vector environments can fork this process.
         no_actions = RaggedIds(np.zeros(0, np.uint16), np.zeros(2, np.int64))
         fields = self._encoder.encode(Positions(game.board, players, game.row[None], np.zeros(1, np.int64), no_actions))
         seat = game.agent_of_seat.index(self.possible_agents.index(agent) + 1) + 1
-        planes, split = np.zeros(self._shape, np.int16), len(GameBatch.CELL_FIELDS)
+        planes = np.zeros(self._shape, np.int16)
+        split = len(GameBatch.CELL_FIELDS)
         planes[self._x, self._y, :split] = fields["cells"][0].T
         planes[self._x, self._y, split:] = [*fields["globals"][0], (seat - game.player) % players, 1]
         mask = np.zeros(game.board.actions.size, np.int8)

@@ -32,7 +32,10 @@ def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRe
 
     `BlobRef.chunks` is valid only with the default chunk size. StorageError when the file cannot be read.
     """
-    whole, of_chunks, size, chunks = hashlib.sha256(), hashlib.sha256(), 0, []
+    whole = hashlib.sha256()
+    of_chunks = hashlib.sha256()
+    size = 0
+    chunks = []
     try:
         with path.open("rb") as file:
             while chunk := file.read(chunk_bytes):

@@ -40,7 +40,8 @@ class _FallbackLogHandler(logging.Handler):
 @contextmanager
 def reporting_fallbacks(report: Callable[[dict[str, object]], None]) -> Iterator[None]:
     """Report each fallback that is logged within the block."""
-    logger, handler = logging.getLogger("ringrift_core"), _FallbackLogHandler(report)
+    logger = logging.getLogger("ringrift_core")
+    handler = _FallbackLogHandler(report)
     logger.addHandler(handler)
     try:
         yield

@@ -102,7 +102,8 @@ def can_cache() -> bool:
 
 def cache_location_warning() -> str:
     """A message for the user when kernels are not kept in the usual folder, or not at all; else empty."""
-    used, usual = cache_folders()[0].parents[1], cache_dir() / "kernels"
+    used = cache_folders()[0].parents[1]
+    usual = cache_dir() / "kernels"
     if not jit.COMPILED:
         return ""
     if not can_cache():
@@ -135,7 +136,8 @@ def entries_per_process(part: KernelSet) -> Sequence[Sequence[str]]:
 
 def compile_progress(part: KernelSet) -> tuple[int, int]:
     """How many entries of a kernel set any process has compiled so far, and how many the set has."""
-    names, ready = [name for group in entries_per_process(part) for name in group], cache_folders()[0] / READY
+    names = [name for group in entries_per_process(part) for name in group]
+    ready = cache_folders()[0] / READY
     return sum(os.path.exists(ready / name) for name in names), len(names)
 
 
@@ -212,8 +214,10 @@ def try_compile_lock(stack: ExitStack) -> bool:
 
 def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -> None:
     """Compile a kernel set and mark it as compiled."""
-    started, groups = time.perf_counter(), entries_per_process(part)
-    count, folder = sum(len(group) for group in groups), cache_folders()[0].parents[1]
+    started = time.perf_counter()
+    groups = entries_per_process(part)
+    count = sum(len(group) for group in groups)
+    folder = cache_folders()[0].parents[1]
     write(f"kernels: compiling {count} into {folder}, only once on this machine (1 to 4 minutes)")
     if compile_in_processes(groups, write, should_stop):
         mark_compiled(part)

@@ -128,7 +128,8 @@ class GauntletVerifier:
     async def _verification_loop(self, beat: Beat) -> None:
         async def poll() -> None:
             for key in tuple(self._wanted):
-                (stem, job), started = self._wanted[key], self._clock()
+                stem, job = self._wanted[key]
+                started = self._clock()
                 if not self._is_checked_or_obsolete(stem, job) and self._budget.fill_fraction(started) > 0:
                     await self._verify_if_ready(stem, job)
                     self._budget.spend(self._clock() - started, started)
@@ -146,7 +147,8 @@ class GauntletVerifier:
         return stem in self._faults or job.task.champion != self._source.state.learner(job.game).champion
 
     async def _refresh_unrated_matches(self) -> None:
-        state, guests = self._source.state, frozenset(self._withdrawn())
+        state = self._source.state
+        guests = frozenset(self._withdrawn())
         refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
         busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
         if (guests, refuted, busy) == self._listed:

@@ -47,7 +47,8 @@ def is_auditable(ref: FileRef, now: float) -> bool:
 
 def matches_advertised_ref(ref: FileRef, manifest: ShardManifest) -> bool:
     """Whether a shard is what its node has listed."""
-    made_at, parts = int(manifest.header.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
+    made_at = int(manifest.header.created_at.timestamp())
+    parts = tuple(it.stem for it in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
     return actual == (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts)
 
@@ -73,7 +74,9 @@ class SelfplayJobMatcher:
         A guest's latest job always matches, because a node continues it while it is cut off.
         """
         header = manifest.header
-        game, sha256, sims = str(header.config_key), header.players[0].sha256, header.search.get("sims")
+        game = str(header.config_key)
+        sha256 = header.players[0].sha256
+        sims = header.search.get("sims")
         player = BUILT_IN_PLAYERS.get(sha256, NET)
         if player == NET and sha256 not in self.state.learner(game).nets:
             return f"its games were played by an unknown {game} net"

@@ -4,7 +4,8 @@ from managers.runtime.token_bucket import TokenBucket
 
 DUTY = 0.35  # of one core, on average
 BURST_S = 300.0
-SEARCH_S_MIN, SEARCH_S_MAX = 45.0, 120.0
+SEARCH_S_MIN = 45.0
+SEARCH_S_MAX = 120.0
 
 
 def verification_time_limit_s(games: int) -> float:

@@ -43,7 +43,8 @@ class UncountedGames:
 
     def pop_counted_gpu_s(self, counted: int) -> float:
         """Record the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
-        games, gpu_s = float(counted - self._counted), 0.0
+        games = float(counted - self._counted)
+        gpu_s = 0.0
         self._counted = counted
         while games > 0 and self._batches:
             batch = self._batches.popleft()
@@ -51,12 +52,14 @@ class UncountedGames:
                 left = 1 - games / batch.games
                 self._batches.appendleft(_GameBatch(batch.at, left * batch.gpu_s, left * batch.games))
                 return gpu_s + (1 - left) * batch.gpu_s
-            games, gpu_s = games - batch.games, gpu_s + batch.gpu_s
+            games = games - batch.games
+            gpu_s = gpu_s + batch.gpu_s
         return gpu_s
 
     def pop_overdue_gpu_s(self, before: float) -> float:
         """Give up the games that were finished before a time; returns their GPU seconds."""
-        batches, gpu_s = self._batches, 0.0
+        batches = self._batches
+        gpu_s = 0.0
         while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
             gpu_s += batches.popleft().gpu_s
         return gpu_s
@@ -81,22 +84,28 @@ class UntrainedSamples:
 
     def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:
         """The outcomes since the previous call."""
-        learner, trained, skipped, overdue = state.learner(game), 0.0, 0.0, 0
+        learner = state.learner(game)
+        trained = 0.0
+        skipped = 0.0
+        overdue = 0
         self._totals.append((at, learner.total_data.rows))
         if (new := learner.trained_rows - self._trained) > 0:
             window = replay_window_size(learner.trained_rows)
             draws = self._spare_draws + (_latest_run_samples(state, learner) or window)
             used = min(new, window, draws)
             self._spare_draws = min(window, new * SPARE_RUNS, draws - used)
-            share, samples = used / new, self._settle_up_to(learner.trained_rows)
-            trained, skipped = share * samples, (1 - share) * samples
+            share = used / new
+            samples = self._settle_up_to(learner.trained_rows)
+            trained = share * samples
+            skipped = (1 - share) * samples
         self._trained = learner.trained_rows
         while self._totals[0][0] < at - TRAINED_S:
             overdue += self._settle_up_to(self._totals.popleft()[1])
         return SampleUsageCounts(trained, skipped, overdue)
 
     def _settle_up_to(self, total: int) -> int:
-        before, self._resolved = self._resolved, max(self._resolved, total)
+        before = self._resolved
+        self._resolved = max(self._resolved, total)
         return self._resolved - before
 
 

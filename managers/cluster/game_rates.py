@@ -48,7 +48,8 @@ class GamesPerHourMeter:
             return 0.0
         if len(self._points) < 2:
             return None
-        (started, first), (ended, last) = self._points[0], self._points[-1]
+        started, first = self._points[0]
+        ended, last = self._points[-1]
         quiet_s = now - ended
         if quiet_s > WINDOW_S:
             return 0.0
@@ -57,7 +58,8 @@ class GamesPerHourMeter:
 
     def range_per_h(self, now: float) -> tuple[float, float] | None:
         """The lowest and the highest rate among the parts of the counted time; None while there are few counts."""
-        latest, last = self.games_per_h(now), len(self._points) - 1
+        latest = self.games_per_h(now)
+        last = len(self._points) - 1
         if not latest or last < 2 * PARTS:
             return None
         marks = [self._points[last * part // PARTS] for part in range(PARTS + 1)]

@@ -118,11 +118,13 @@ class RentedGpuEfficiencyMeter:
         starting = [node for node in state.invitations if state.is_rented(node)]
         nodes = (*starting, *(member.node for member in rented))
         self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
-        jobs, all_gpus = state.jobs.assigned_by_node(), len(starting)
+        jobs = state.jobs.assigned_by_node()
+        all_gpus = len(starting)
         for node in starting:
             self._charge_gpu_time(state, node, WasteCause.STARTING, passed_s, passed_s)
         for member in rented:
-            node, gpus = member.node, max(1, member.gpus) if member.is_real else 1
+            node = member.node
+            gpus = max(1, member.gpus) if member.is_real else 1
             all_gpus += gpus
             if node in withdrawn or node in silent:
                 cause = WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT
@@ -151,7 +153,8 @@ class RentedGpuEfficiencyMeter:
             backlogs[game].add(self._elapsed_s, gpu_s, use.games_per_s * passed_s)
 
     def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str]) -> None:
-        interval, now = self._intervals[-1], self._elapsed_s
+        interval = self._intervals[-1]
+        now = self._elapsed_s
         pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)  # for each configuration of a node
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node not in withdrawn}
         for node, backlogs in self._uncounted.items():
@@ -204,7 +207,8 @@ class RentedGpuEfficiencyMeter:
                 continue
             yield WasteCause.UNCOUNTED, gpu_s * valid * uncounted
             outcomes = [interval.samples[game] for interval in intervals if game in interval.samples]
-            skipped, overdue = sum(each.skipped for each in outcomes), sum(each.overdue for each in outcomes)
+            skipped = sum(each.skipped for each in outcomes)
+            overdue = sum(each.overdue for each in outcomes)
             samples = skipped + overdue + sum(each.trained for each in outcomes)
             counted_s = gpu_s * valid * (1 - uncounted)
             yield WasteCause.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
@@ -224,7 +228,8 @@ def classify_gpu_time(
         cause = WasteCause.DOWNLOADING if any((job.id, job.fence) in progress for job in jobs) else WasteCause.IDLE
         yield WasteCause.DRAINING if member.draining else cause, 1.0
         return
-    used, cores = _gpu_utilization(member, report), sum(job.cores for job in started)
+    used = _gpu_utilization(member, report)
+    cores = sum(job.cores for job in started)
     yield WasteCause.GPU_UNUSED, 1.0 - used
     for job in started:
         gauge = progress[job.id, job.fence].gauge

@@ -154,7 +154,8 @@ class HealthCheckOrchestrator:
 
 def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheckResult, ...]:
     """This node's checks of its own services, machine and GPUs."""
-    services, resources = health_to_check("services", own.health), own.resources
+    services = health_to_check("services", own.health)
+    resources = own.resources
     if resources is None:
         return services, HealthCheckResult(name="machine", status="unknown", reason="not checked yet")
     problems = {"machine": resources.unfit, "gpus": describe_gpu_problems(resources)}

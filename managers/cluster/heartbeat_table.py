@@ -203,11 +203,17 @@ class HeartbeatTable:
             return unschedulable_condition("ImplausibleRecord", describe_implausible_member(member))
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
-            versions, resources = heartbeat.report.versions, heartbeat.report.resources
-            protocol, rules = versions.protocol, versions.rules
-            reason, message = heartbeat.report.unfit_reason, "" if resources is None else resources.unfit
+            versions = heartbeat.report.versions
+            resources = heartbeat.report.resources
+            protocol = versions.protocol
+            rules = versions.rules
+            reason = heartbeat.report.unfit_reason
+            message = "" if resources is None else resources.unfit
         else:
-            protocol, rules, reason, message = member.protocol or PROTOCOL_OLDEST, member.rules, "", ""
+            protocol = member.protocol or PROTOCOL_OLDEST
+            rules = member.rules
+            reason = ""
+            message = ""
         if protocol < PROTOCOL_OLDEST:
             detail = f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}"
             return unschedulable_condition(PROTOCOL_TOO_OLD, detail, "update it")

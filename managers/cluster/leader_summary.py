@@ -15,7 +15,8 @@ from managers.state.records.base import Name, StateRecord
 NODES_MAX = 256
 JOBS_MAX = 100  # no status shows more
 # Entries about other nodes that all guests get together with one heartbeat each; either is at most 0.7 Mbit/s
-GUESTS_SILENT_MAX, GUESTS_UNFIT_MAX = 16_000, 2_000
+GUESTS_SILENT_MAX = 16_000
+GUESTS_UNFIT_MAX = 2_000
 Value = TypeVar("Value")
 SILENT_S_MAX = 1e9
 SilenceSeconds = Annotated[float, Field(ge=0, le=SILENT_S_MAX)]

@@ -71,7 +71,9 @@ class _MonitoredGameDuty:
     """One duty of one game, with the values that the registry polls."""
 
     def __init__(self, duties: DutyRegistry, spec: DutySpec, game: str, deadline_s: float) -> None:
-        self.deadline_s, self.is_pending, self.is_blocked = deadline_s, False, False
+        self.deadline_s = deadline_s
+        self.is_pending = False
+        self.is_blocked = False
         self.duty: Duty = duties.register(
             spec,
             lambda: self.deadline_s,
@@ -86,7 +88,9 @@ class _MonitoredGameDuty:
 
     def record_finished(self, job: Job) -> None:
         if job.status is JobStatus.SUCCEEDED:
-            self.failed_job, self.has_lost_games, self.progressed_at = None, False, None
+            self.failed_job = None
+            self.has_lost_games = False
+            self.progressed_at = None
             self.duty.record_success(job.ended_at)
         elif job.cause is JobEndCause.GAMES_LOST and not self.has_lost_games:
             self.has_lost_games = True  # selfplay replaces them; only a repeat needs a person
@@ -122,12 +126,15 @@ class LearningWatchdog:
         self._set_monitored_games(() if snapshot is None else snapshot.settings.active_games)
         if snapshot is None:
             return
-        state, settings, now = snapshot.state, snapshot.settings, snapshot.now
+        state = snapshot.state
+        settings = snapshot.settings
+        now = snapshot.now
         self._read_finished_jobs(state)
         jobs = [job for job in state.jobs.active.values() if job.kind != "selfplay"]
         running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
         playing = {job.game for job in running if job.kind == "selfplay"}
-        training, feedback = TrainingCoordinator(settings), FeedbackLoopController(settings)
+        training = TrainingCoordinator(settings)
+        feedback = FeedbackLoopController(settings)
         unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
         for game in self._games:
             self._update_selfplay_duty(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
@@ -170,7 +177,8 @@ class LearningWatchdog:
     def _update_selfplay_duty(
         self, snapshot: LearningWatchdogInputs, game: str, *, is_playing: bool, is_busy: bool
     ) -> None:
-        entry, total = self._duties[SELFPLAY, game], snapshot.state.learner(game).total_data
+        entry = self._duties[SELFPLAY, game]
+        total = snapshot.state.learner(game).total_data
         if game not in self._counted_games and total.games:
             entry.duty.record_success(min(total.newest_at, snapshot.now))
         elif total.games > self._counted_games.get(game, 0):
@@ -188,7 +196,8 @@ class LearningWatchdog:
         self, snapshot: LearningWatchdogInputs, game: str, kind: str, others: Sequence[Job], *, is_due: bool
     ) -> None:
         """Update the duty for a kind of job; `others` are all active jobs except selfplay."""
-        entry, hang_s = self._duties[DUTY_OF_JOB[kind], game], snapshot.settings.jobs.hang_seconds
+        entry = self._duties[DUTY_OF_JOB[kind], game]
+        hang_s = snapshot.settings.jobs.hang_seconds
         jobs = [job for job in others if (job.game, job.kind) == (game, kind)]
         if kind == "gauntlet" and snapshot.settings.promotion.skip_gauntlet:
             entry.failed_job = None  # no gauntlet will follow
@@ -202,14 +211,16 @@ class LearningWatchdog:
             if report is None or report.silent_s is None or report.silent_s > QUIET_SHARE * hang_s:
                 continue
             if report.progress not in {"", entry.progress[job.id]}:
-                entry.progress[job.id], entry.progressed_at = report.progress, snapshot.now
+                entry.progress[job.id] = report.progress
+                entry.progressed_at = snapshot.now
                 entry.duty.record_progress()
             elif not report.progress or is_progress_in_games(job, report):  # active, but with no figure to report yet
                 entry.progressed_at = entry.progressed_at or snapshot.now
                 entry.is_blocked |= snapshot.now - entry.progressed_at < GAMES_DEADLINE_S
 
     def _update_promotion_duty(self, snapshot: LearningWatchdogInputs, game: str) -> None:
-        entry, learner = self._duties[PROMOTION, game], snapshot.state.learner(game)
+        entry = self._duties[PROMOTION, game]
+        learner = snapshot.state.learner(game)
         if learner.current_reign is not None:
             entry.duty.record_success(learner.current_reign.at)
         waits = [wait for wait in snapshot.promotion_waits or () if wait.game == game]
@@ -223,7 +234,8 @@ class LearningWatchdog:
             has_net = net is not None and net.status is NetStatus.UNJUDGED and net.sha256 not in learner.blocked
         else:
             has_net = bool(passed_nets(learner))
-        entry.is_pending, entry.is_blocked = snapshot.promotion_waits is not None and has_net and not is_declined, False
+        entry.is_pending = snapshot.promotion_waits is not None and has_net and not is_declined
+        entry.is_blocked = False
 
 
 def _is_any_running(jobs: Sequence[Job]) -> bool:

@@ -117,7 +117,8 @@ class Membership:
         """
         if not self._leadership.is_leader:
             return Decision()
-        progress, listened = self.job_progress(state), self._contacts.clock_excluding_outages(at)
+        progress = self.job_progress(state)
+        listened = self._contacts.clock_excluding_outages(at)
         reporting = {node for node, heartbeat in self.sightings.latest.items() if at - heartbeat.at <= self._lease_s}
         late = self.reliability.reclaim_unstarted(state, progress, listened)
         late += self._stalled.decide(state, progress, reporting, listened)
@@ -150,7 +151,8 @@ class Membership:
         lists of files (`listed`).
         """
         present = {it.game: it.champion for it in state.learners.values() if it.champion is not None}
-        digest, observed = champions_digest(present), self.gossip.member_observations().items()
+        digest = champions_digest(present)
+        observed = self.gossip.member_observations().items()
         current = ((node, it) for node, it in observed if is_current_session(state, node, it.session))
         complete = (node for node, it in current if it.champions == digest)
         reported = {node: it.champions for node, it in self.reports.items()}
@@ -169,7 +171,8 @@ class Membership:
 
     def nodes_snapshot(self, state: ClusterState, at: float) -> NodesSnapshot:
         """All that is known of other nodes."""
-        leads, others = self._leadership.is_leader, [it for it in state.members.values() if it.node != self._own.node]
+        leads = self._leadership.is_leader
+        others = [it for it in state.members.values() if it.node != self._own.node]
         return NodesSnapshot(
             reports=self.reports,
             unfit=self._add_own_unfit(self._unfit_as_leader(state, at) if leads else self._summary.unfit),
@@ -216,7 +219,8 @@ class Membership:
 
     def own_job_progress(self) -> dict[str, JobProgress]:
         """The progress of this node's jobs."""
-        usage, hang_s = self._jobs.usage(), self._settings.for_own_jobs.jobs.hang_seconds
+        usage = self._jobs.usage()
+        hang_s = self._settings.for_own_jobs.jobs.hang_seconds
         silent_s = {name: it.silent_s for name, it in usage.items()}
         return {
             name: build_job_progress(it.job.kind, it.progress, silent_s.get(name), hang_s, it.progress_metrics)

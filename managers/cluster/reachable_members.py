@@ -14,7 +14,8 @@ class Reachability:
     """The other members as of the latest `update`; one that was neither heard nor missed yet is in no set."""
 
     def __init__(self, node: str, membership: Membership) -> None:
-        self._node, self._membership = node, membership
+        self._node = node
+        self._membership = membership
         self._suspected_at: dict[str, float] = {}
         self.reachable: set[str] = set()
         self.unreachable: set[str] = set()
@@ -27,7 +28,8 @@ class Reachability:
 
         `disconnected` are members to which this node has lost its connection; they count only in a mass failure.
         """
-        membership, others = self._membership, state.members.keys() - {self._node}
+        membership = self._membership
+        others = state.members.keys() - {self._node}
         observed = {
             node: observation
             for node, observation in membership.gossip.member_observations().items()

@@ -57,7 +57,8 @@ class OwnMemberFields:
 
 def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
     """The command that begins a session; measures the machine, so not for the event loop's thread."""
-    node, measured = settings.node, resources.measure()
+    node = settings.node
+    measured = resources.measure()
     cores = (node.cores or usable_cores()) if node.runs_jobs else 0
     gpus = measured.gpus.usable if cores else 0
     return Join(node=node.node_id, cores=cores, gpus=gpus, memory_bytes=measured.memory_bytes, **asdict(own))
@@ -72,7 +73,8 @@ def build_node_report(
     breaker: CircuitBreaker,
 ) -> NodeReport:
     """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
-    usage, unfit = machine.resources, machine.unfit_message
+    usage = machine.resources
+    unfit = machine.unfit_message
     gpus = build_gpu_reports(usage, {name: it.gpus for name, it in jobs.running.items()})
     return NodeReport(
         session=session,
@@ -125,7 +127,8 @@ def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None
 def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
     """The machine's hardware and conditions, and which nodes it could not call several times in a row."""
     failing = (it for it in breaker.status() if it.circuit is CircuitState.OPEN)
-    unreached, measured = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}, machine.resources
+    unreached = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}
+    measured = machine.resources
     if measured is None:
         return MachineReport(unreached=unreached)
     conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)

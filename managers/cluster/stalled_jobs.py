@@ -60,13 +60,15 @@ class StalledJobReaper:
     ) -> Decision:
         """Requeue stalled jobs. `progress` has the jobs that nodes name; `reporting` nodes have a recent heartbeat."""
         known = self._attempts if state.epoch == self._epoch else {}  # another leader got the heartbeats meanwhile
-        self._attempts, self._epoch = {}, state.epoch
+        self._attempts = {}
+        self._epoch = state.epoch
         if state.halt is not None:
             return Decision()
         self._stalls = Counter({job: count for job, count in self._stalls.items() if job in state.jobs.active})
         releases = list[RequeueJob]()
         for node, jobs in state.jobs.assigned_by_node().items():
-            before, is_guest = len(releases), state.is_guest(node)
+            before = len(releases)
+            is_guest = state.is_guest(node)
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
                     continue  # a heartbeat cannot list more jobs
@@ -89,7 +91,8 @@ class StalledJobReaper:
             return f"the job showed no activity on {job.node} for {progress.silent_s:.0f} s"
         paused_s = at - attempt.advanced_at
         if progress is not None and progress.progress != attempt.text:
-            attempt.text, attempt.advanced_at = progress.progress, at
+            attempt.text = progress.progress
+            attempt.advanced_at = at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
         factor = GAMES_FACTOR if is_progress_in_games(job, progress) else 1

@@ -66,7 +66,8 @@ class UsageHistory:
         }
         for node, sample in ({**samples, CLUSTER: average_samples(samples.values())} if samples else {}).items():
             series[node] = series.get(node, GAP)[:-WIDTH] + sample
-        self._minute, self._series = minute, series
+        self._minute = minute
+        self._series = series
 
     def timeline(self, node: str, since: float) -> Timeline:
         """The samples of a node, or of CLUSTER."""

@@ -78,7 +78,11 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
 
     Failed jobs that overlap in time count as one failure: the later one was queued before the earlier one had failed.
     """
-    count, ended_at, reason, cause, since = 0, 0.0, "", None, math.inf
+    count = 0
+    ended_at = 0.0
+    reason = ""
+    cause = None
+    since = math.inf
     for job in reversed(state.jobs.finished.values()):
         if not count and state.now - (job.ended_at or 0.0) > PAUSE_MAX_S:
             break  # the state keeps thousands of ended jobs, and several controllers come here on every pass
@@ -89,9 +93,12 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
                 break
             continue  # cancelled: neither a failure nor a success
         if not count:
-            ended_at, reason, cause = job.ended_at or 0.0, describe_job_end_reason(job), job.cause
+            ended_at = job.ended_at or 0.0
+            reason = describe_job_end_reason(job)
+            cause = job.cause
         if (job.ended_at or 0.0) <= since:
-            count, since = count + 1, job.queued_at
+            count = count + 1
+            since = job.queued_at
         else:
             since = max(since, job.queued_at)  # of overlapping jobs the one queued last counts
     return FailureStreak(count, ended_at, reason, cause)

@@ -61,9 +61,11 @@ class SilenceAccumulator:
 
     def update(self, silent_s: Mapping[str, float], epoch: int, at: float) -> None:
         """Keep counting for members that are silent now, as the leader of this `epoch` sees them; others start over."""
-        passed_s, self._at = at - self._at, at
+        passed_s = at - self._at
+        self._at = at
         if epoch != self._epoch:
-            self._epoch, self._epoch_at = epoch, at
+            self._epoch = epoch
+            self._epoch_at = at
         counted = {node: max(for_s, self.silent_s.get(node, 0.0) + passed_s) for node, for_s in silent_s.items()}
         settle_s = 2 * self._settings.current.jobs.lease_seconds  # until a new leader knows who is silent
         self.silent_s = counted if at - self._epoch_at >= settle_s else {**self.silent_s, **counted}

@@ -69,7 +69,8 @@ def settings_patch_for_undo(settings: ClusterSettings, number: int) -> SettingsP
 
 def settings_patch_for_game(settings: Settings, action: GameAction, game: str) -> SettingsPatch:
     """The change that adds, pauses, resumes or removes a game; ConfigError if the cluster does not train it."""
-    games, paused = settings.games, settings.paused_games
+    games = settings.games
+    paused = settings.paused_games
     if action == "add":
         games = tuple(dict.fromkeys((*games, game)))
     elif game not in games:

@@ -30,7 +30,8 @@ def choose_net_strategy(settings: Settings, state: ClusterState, node: str, game
 
     The leader broadcasts only the nets that it fetches anyway, so candidates go straight to their evaluators.
     """
-    learner, leader = state.learner(game), state.roles.get(LEADER)
+    learner = state.learner(game)
+    leader = state.roles.get(LEADER)
     strategy = resolve_auto(get_selected_strategy(settings, learner, sha256), state, node)
     is_leader = leader is not None and leader.node == node
     if strategy == "broadcast" and (is_leader or sha256 not in {learner.champion, learner.current}):

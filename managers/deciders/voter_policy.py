@@ -55,7 +55,8 @@ def choose_voters(state: ClusterState, silent_s: Mapping[str, float], stable: Se
         whole = not any(it.node in silent_s for it in present)
         size = GROUP_MAX if whole and _count_durable(eligible) >= GROUP_MAX else _odd_size_without_growth(present, kept)
     elif len(kept) + len(heard) >= GROUP and _count_durable([*kept, *heard]) != 1:
-        size, eligible = GROUP, [*kept, *heard]
+        size = GROUP
+        eligible = [*kept, *heard]
     else:  # no second one: both would be needed. Nor two spot instances, which may be taken away at once
         size = max(1, _count_durable(kept) if _count_durable(eligible) else len(kept))
     ranked = sorted(
@@ -73,7 +74,8 @@ def choose_voters(state: ClusterState, silent_s: Mapping[str, float], stable: Se
 def describe_voter_shortage(state: ClusterState, silent_s: Mapping[str, float]) -> str:
     """What is missing for three voters, and what will be done about silent ones, as a message; "" without either."""
     parts = []
-    members, voters = state.members, state.voters
+    members = state.members
+    voters = state.voters
     heard = [it.node for it in members.values() if is_eligible_voter(it) and it.node not in silent_s]
     if max(len(heard), len(voters)) < GROUP:
         parts.append(f"for {GROUP} nodes that can vote; reachable: {', '.join(heard) or 'nobody'}")
@@ -91,7 +93,8 @@ def describe_voter_shortage(state: ClusterState, silent_s: Mapping[str, float]) 
 
 def find_better_leader(state: ClusterState, stable: Set[str]) -> str | None:
     """The voter that should lead in place of a spot instance; None while the leader is as good as any."""
-    leader, voters = current_leader(state), [state.members[it] for it in state.voters if it in state.members]
+    leader = current_leader(state)
+    voters = [state.members[it] for it in state.voters if it in state.members]
     if leader is None or is_durable_voter(leader):
         return None
     return next((it.node for it in voters if is_durable_voter(it) and it.node in stable), None)
@@ -103,7 +106,8 @@ def next_single_voter_change(voters: Set[str], wanted: Set[str], heard: Set[str]
     A voter that is gone leaves before its successor comes: until then one more node would be needed for a majority.
     If no successor is wanted, the group shrinks as instructed.
     """
-    missing, extra = sorted(wanted - voters), sorted(voters - wanted, key=lambda it: (it == leader, it))
+    missing = sorted(wanted - voters)
+    extra = sorted(voters - wanted, key=lambda it: (it == leader, it))
     ready = [it for it in missing if it in heard]
     if missing and not ready:
         return voters

@@ -254,7 +254,8 @@ def parse_event_type(name: str) -> EventType:
 def invalid_event_error(name: str, error: ValidationError) -> RulesError:
     """Make an InvalidArgumentError that names the first invalid field of an event."""
     first = error.errors(include_url=False, include_input=False)[0]
-    field_path, message = ".".join(map(str, first["loc"])), first["msg"].removeprefix("Value error, ")
+    field_path = ".".join(map(str, first["loc"]))
+    message = first["msg"].removeprefix("Value error, ")
     return InvalidArgumentError(f"{name}: {f'{field_path}: ' if field_path else ''}{message}"[:500])
 
 

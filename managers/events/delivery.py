@@ -80,7 +80,8 @@ class Subscriber:
         self._closed = False
         self._delivered = self._failures = self._in_a_row = self._dropped = 0
         self._disabled: str | None = None
-        self._window_began, self._published = float("-inf"), 0
+        self._window_began = float("-inf")
+        self._published = 0
 
     def put(self, event: Event) -> bool:
         """Add an event to the queue; False when the queue was full, so that its oldest event is lost. Never waits."""
@@ -126,7 +127,8 @@ class Subscriber:
     def enforce_publish_limit(self, now: float) -> None:
         """Count an event that the handler publishes; PreconditionError when it publishes too many."""
         if now - self._window_began >= PUBLISHES_WINDOW_S:
-            self._window_began, self._published = now, 0
+            self._window_began = now
+            self._published = 0
         if self._published >= PUBLISHES_MAX:
             raise PreconditionError(
                 f"{self.name} published more than {PUBLISHES_MAX} events in {PUBLISHES_WINDOW_S:g} s; check for a "

@@ -207,7 +207,9 @@ class EventJournal:
         `gap` is also set for a cursor ahead of this node, such as one from another data folder, and for one inside a
         snapshot's gap. Readers before such a gap get its EVENTS_MISSED event, whatever they want.
         """
-        entries, retained, forgotten = tuple(self._entries), self.retained, self._forgotten
+        entries = tuple(self._entries)
+        retained = self.retained
+        forgotten = self._forgotten
         is_complete = cursor is None or (bool(wanted.types) and INCIDENT_TYPES.issuperset(wanted.types))
         cursor = cursor or BEGINNING
         if cursor[0] > self._seq:

@@ -294,7 +294,8 @@ class EventRouter(BaseRouter):
 
     def _drain_inbox(self) -> None:
         with self._inbox_lock:
-            events, self._inbox = self._inbox, deque(maxlen=INBOX_MAX)
+            events = self._inbox
+            self._inbox = deque(maxlen=INBOX_MAX)
         for event in events:
             self._deliver(event)
 
@@ -303,7 +304,8 @@ class EventRouter(BaseRouter):
             raise PreconditionError("subscribe must be called on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
             raise PreconditionError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
-        module, function = getattr(handler, "__module__", ""), getattr(handler, "__qualname__", type(handler).__name__)
+        module = getattr(handler, "__module__", "")
+        function = getattr(handler, "__qualname__", type(handler).__name__)
         subscriber = Subscriber(name or f"{module}.{function}", handler, self._record_delivery, trace=self._trace)
         if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
             raise PreconditionError(

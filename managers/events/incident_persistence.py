@@ -30,7 +30,9 @@ class IncidentHistory:
     """The durable part of one node's journal. Events that programs or other nodes publish never enter it."""
 
     def __init__(self, router: EventRouter, store: StateManager) -> None:
-        self._router, self._journal, self._store = router, router.journal, store
+        self._router = router
+        self._journal = router.journal
+        self._store = store
         self._saved: set[str] = set()  # event ids
         self._is_dirty = False
 

@@ -57,7 +57,8 @@ class NodeEventPublisher:
                 payload = {"step": report.get("step"), "steps": report.get("steps"), "loss": report.get("total")}
                 self._publish(DataEventType.TRAINING_PROGRESS, {**job_fields, "node_id": self._node, **payload})
             case GauntletTask(candidate=candidate):
-                games, share = report.get("games"), _win_rate(report)
+                games = report.get("games")
+                share = _win_rate(report)
                 payload = {"opponent": report.get("opponent"), "games_played": games, "win_rate": share}
                 self._publish(DataEventType.EVALUATION_PROGRESS, {**job_fields, "model_sha256": candidate, **payload})
             case _:
@@ -114,7 +115,8 @@ class ServiceEventPublisher:
 
     def __call__(self, status: ServiceStatus) -> None:
         """Publish the new state of a service."""
-        before, self._last[status.name] = self._last.get(status.name), status.state
+        before = self._last.get(status.name)
+        self._last[status.name] = status.state
         if status.state in TRANSIENT_STATES:
             return
         payload: dict[str, object] = {"daemon": status.name, "node_id": self._node_id}
@@ -129,5 +131,6 @@ class ServiceEventPublisher:
 
 
 def _win_rate(report: JobMessage) -> float | None:
-    games, wins = report.get("games"), report.get("wins")
+    games = report.get("games")
+    wins = report.get("wins")
     return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None

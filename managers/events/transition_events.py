@@ -188,7 +188,8 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
     }
     yield DataEventType.EVALUATION_COMPLETED, {**shared, **results}
     if not passed:
-        gate, reason = job.task.form, outcome.reason or NO_REASON
+        gate = job.task.form
+        reason = outcome.reason or NO_REASON
         thresholds = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
         yield DataEventType.MODEL_PROMOTION_FAILED, {**shared, "reason": reason, "thresholds": thresholds}
 
@@ -246,7 +247,8 @@ def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> T
 
 
 def _new_games_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
-    earlier, now = before.learner(game).total_data, after.learner(game).total_data
+    earlier = before.learner(game).total_data
+    now = after.learner(game).total_data
     if now.games > earlier.games:
         payload: Payload = {"games_completed": now.games - earlier.games, "total_games": now.games}
         payload |= {"samples": now.rows - earlier.rows, "model_id": after.learner(game).current}
@@ -262,7 +264,8 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
     learner = after.learner(game)
     reign = learner.current_reign
     assert reign is not None, "a promotion begins one"
-    new, old = elo_with_margin(learner, reign.sha256), elo_with_margin(learner, reign.replaced)
+    new = elo_with_margin(learner, reign.sha256)
+    old = elo_with_margin(learner, reign.replaced)
     payload: Payload = {
         "config_key": game,
         "model_sha256": reign.sha256,

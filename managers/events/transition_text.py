@@ -159,7 +159,8 @@ def _describe_selfplay_net(learner: Learner) -> WeightedText:
 
 
 def _describe_promotion(learner: Learner) -> WeightedText:
-    reign, rating = learner.current_reign, learner.rating(learner.champion)
+    reign = learner.current_reign
+    rating = learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
     elo = "" if rating is None else f", Elo {format_elo(rating.elo, rating.margin, rating.bound, learner.elo_scale)}"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"

@@ -148,7 +148,8 @@ def plan_training_arms(
     named = request.parent or (learner.player or NO_PARENT)
     parent = None if normalize_keyword(named) == NO_PARENT else find_net(learner, named)
     base = _base_run_size(request, state, settings, game, parent)
-    player, arms = TrialPlayer(search=_default_search_suffix(request)), list[PlannedArm]()
+    player = TrialPlayer(search=_default_search_suffix(request))
+    arms = list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
         label = format_values(values) or "the base"
@@ -185,7 +186,8 @@ def _base_run_size(
     request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
 ) -> StepsAndBatch:
     """The steps and batch in the request, else in the settings, else in the loop's latest run."""
-    training, latest = settings.training, StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
+    training = settings.training
+    latest = StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
         if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
             latest = StepsAndBatch(job.task.steps, job.task.batch)
@@ -211,7 +213,9 @@ def _build_variant_training(
         current = learner.nets.get(learner.player or "")
         size = training.size if training.size != "auto" else current.arch if current else FIRST_SIZE
     elif "training.size" in values and training.size != parent.arch:
-        size, old, new = training.size, NetArch.parse(parent.arch), NetArch.parse(training.size)
+        size = training.size
+        old = NetArch.parse(parent.arch)
+        new = NetArch.parse(training.size)
         if new.blocks < old.blocks or new.channels < old.channels:
             raise InvalidArgumentError(
                 f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "

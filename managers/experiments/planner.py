@@ -25,7 +25,9 @@ CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
 DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
 SEARCH_S = 2e-5  # per simulation, without the net
 # Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
-CPU_PLAY_PER_S, GPU_PLAY_PER_S, GPU_TRAIN_PER_S = 5e10, 1e13, 3e12
+CPU_PLAY_PER_S = 5e10
+GPU_PLAY_PER_S = 1e13
+GPU_TRAIN_PER_S = 3e12
 GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
 SEEDS = 8
 SEED_GAMES = 400  # their noise is then about as large as that between seeds
@@ -83,7 +85,8 @@ def plan_experiment(
     if bool(request.variants) == bool(request.players):
         raise InvalidArgumentError("give either the settings of variants to train, or the players of a match")
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
-    game, learner = str(key), state.learner(str(key))
+    game = str(key)
+    learner = state.learner(str(key))
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
     if any(arm.player.built_in == EXPERT_V2 for arm in arms):  # a node of 0.4.0 would take the name for a file
         require_schema(state.schema_version, 3, f"an experiment with {EXPERT_V2}")

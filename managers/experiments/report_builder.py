@@ -31,7 +31,9 @@ WITH_VERDICT = frozenset({ExperimentStatus.FINISHED, ExperimentStatus.FAILED})
 
 def build_report(state: ClusterState, experiment: Experiment, settings: Settings) -> ExperimentReport:
     """The report on an experiment, which need not be in the state yet."""
-    plan, design, usage = experiment.plan, experiment.plan.design, experiment.usage
+    plan = experiment.plan
+    design = experiment.plan.design
+    usage = experiment.usage
     base = read_base_values(state, experiment)
     changed = find_changed_values(state, settings, experiment)
     variants = tuple(
@@ -71,8 +73,10 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
 
 
 def _build_variant_report(experiment: Experiment, number: int) -> VariantReport:
-    arms, outcomes = experiment.plan.arms, [result.outcome for result in experiment.results.values()]
-    label, matches = arms[number].label, [outcome.counts[number - 1] for outcome in outcomes]
+    arms = experiment.plan.arms
+    outcomes = [result.outcome for result in experiment.results.values()]
+    label = arms[number].label
+    matches = [outcome.counts[number - 1] for outcome in outcomes]
     if not matches:
         return VariantReport(number=number, **dict(arms[number]), text=f"{label}: no games have finished.")
     if experiment.plan.design.runs:
@@ -102,7 +106,8 @@ def _add_base(variant: VariantReport, base: Values, changed: Values) -> VariantR
 
 def _build_trial_reports(experiment: Experiment) -> Iterator[TrialReport]:
     for number, result in sorted(experiment.results.items()):
-        games, wins = count_games(result.outcome.counts[0]), tuple(map(count_wins, result.outcome.counts))
+        games = count_games(result.outcome.counts[0])
+        wins = tuple(map(count_wins, result.outcome.counts))
         yield TrialReport(
             number=number + 1, job=result.job, node=result.node, took_s=result.took_s, games=games, wins=wins
         )
@@ -116,17 +121,20 @@ def _adopted_variant(state: ClusterState, experiment: Experiment) -> int | None:
 
 
 def _detectable_elo(plan: ExperimentPlan) -> float:
-    design, players = plan.design, ConfigKey.parse(plan.design.game).players
+    design = plan.design
+    players = ConfigKey.parse(plan.design.game).players
     seeds = design.trials if design.runs else None
     return min_detectable_elo(design.trials * design.blocks * players, players, len(plan.arms) - 1, seeds)
 
 
 def _describe_plan(state: ClusterState, plan: ExperimentPlan, base_values: Values) -> Iterator[str]:
-    design, learner = plan.design, state.learner(plan.design.game)
+    design = plan.design
+    learner = state.learner(plan.design.game)
     games = design.blocks * ConfigKey.parse(design.game).players
     variants = count_with_noun(len(plan.arms) - 1, "variant")
     if design.runs:
-        base, effort = design.runs[0], design.players[0].search.removeprefix(":")
+        base = design.runs[0]
+        effort = design.players[0].search.removeprefix(":")
         parent = learner.nets.get(base.parent or "")
         start = stable_net_name(learner, parent) if parent else base.parent or "random weights"
         search = effort if effort.endswith("s") else count_with_noun(int(effort), "simulation")
@@ -158,7 +166,8 @@ def _describe_progress(state: ClusterState, experiment: Experiment) -> str:
 
 
 def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
-    jobs, unit = state.jobs.active_trials(experiment.id), experiment.plan.slot_unit_name
+    jobs = state.jobs.active_trials(experiment.id)
+    unit = experiment.plan.slot_unit_name
     if state.halt is not None:
         return "The cluster is halted."
     if busy := sum(job.status in ASSIGNED for job in jobs):

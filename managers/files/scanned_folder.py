@@ -44,9 +44,11 @@ class ScannedFolder:
                 self._changed = changed_ns, now
             elif self._settled:
                 return False
-            names, self.problem = os.listdir(self.folder), ""
+            names = os.listdir(self.folder)
+            self.problem = ""
         except OSError as error:
-            names, self._changed = [], (-1, now)
+            names = []
+            self._changed = (-1, now)
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
         errors: list[str] = []
@@ -54,7 +56,8 @@ class ScannedFolder:
         found = {name: entry for name in matching if (entry := self._scan_file(name, errors))}
         self.read_error = errors[0] if errors else ""
         self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
-        changed, self._found = found != self._found, found
+        changed = found != self._found
+        self._found = found
         return changed
 
     def _scan_file(self, name: str, errors: list[str]) -> tuple[FileStamp, FileRef | None] | None:

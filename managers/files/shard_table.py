@@ -117,10 +117,12 @@ class ShardTable:
 
         A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
         """
-        scan, folder = self._thread.submit(self._scan, at_once=True), self._folder.shards(game)
+        scan = self._thread.submit(self._scan, at_once=True)
+        folder = self._folder.shards(game)
         if not wait([scan], WAIT_S).done:
             return None
-        refs, known = scan.result(), self._counted.get(game)
+        refs = scan.result()
+        known = self._counted.get(game)
         if self._own[game].problem:
             raise StorageError(self._own[game].problem)
         if known is None:
@@ -142,7 +144,9 @@ class ShardTable:
 
         Those in the window of a training run stay until its job has ended, because a stopped run resumes with them.
         """
-        refs, freed, errors = list(refs), 0, list[Exception]()
+        refs = list(refs)
+        freed = 0
+        errors = list[Exception]()
         try:
             used = self._shards_in_replay_windows() if refs else set()
         except (UnreadableError, OSError) as error:  # any shard may be in that window
@@ -179,7 +183,8 @@ class ShardTable:
         return stems
 
     def _scan(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
-        now, is_first = self._monotonic(), self._scanned_at is None
+        now = self._monotonic()
+        is_first = self._scanned_at is None
         if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
             return self._refs
         folders = [*self._copied, *self._own.values()]  # the last wins: an own shard rather than a copy of it
@@ -211,7 +216,8 @@ class ShardTable:
             raise
         except StorageError:
             return None
-        blob, stamp = manifest.blob, file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
+        blob = manifest.blob
+        stamp = file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
         identity = manifest.stem, str(manifest.header.config_key), manifest.rules_digest
         if identity != (path.stem, game, RULES_DIGEST) or stamp is None or stamp[0] != blob.size_bytes:
             return None

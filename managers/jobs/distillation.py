@@ -46,8 +46,10 @@ class LocalTrainingRunner:
     """Runs training jobs that are not in the replicated state; their names begin with LOCAL_JOB_PREFIX."""
 
     def __init__(self, jobs: JobManager, inputs: JobInputs, source: StateSource, machine: LocalMachine) -> None:
-        self.jobs, self.source = jobs, source
-        self._inputs, self._machine = inputs, machine
+        self.jobs = jobs
+        self.source = source
+        self._inputs = inputs
+        self._machine = machine
 
     @property
     def is_allowed(self) -> bool:
@@ -114,9 +116,12 @@ class DistillationService:
     """Keeps a small net for each configuration whose champion is larger."""
 
     def __init__(self, training: LocalTrainingRunner, role: ExclusiveRole, clock: Clock) -> None:
-        self._training, self._jobs, self._source = training, training.jobs, training.source
+        self._training = training
+        self._jobs = training.jobs
+        self._source = training.source
         self._settings = training.jobs.host.live_settings
-        self._role, self._clock = role, clock
+        self._role = role
+        self._clock = clock
         self._folder = training.jobs.host.folder
         self._registry = ModelRegistry(self._folder.models)
         self._failed_at: dict[str, float] = {}  # by configuration
@@ -153,8 +158,11 @@ class DistillationService:
         settings = self._settings.current
         if (size := settings.training.distilled_size) is None or game in settings.paused_games:
             return None
-        state, now, path = self._source.state, self._clock(), self._folder.distilled(game)
-        learner, champion = state.learner(game), self._registry.production(ConfigKey.parse(game))
+        state = self._source.state
+        now = self._clock()
+        path = self._folder.distilled(game)
+        learner = state.learner(game)
+        champion = self._registry.production(ConfigKey.parse(game))
         if champion is None or not learner.reigns or not _is_larger_net(game, champion.arch, size):
             return None
         made_at = path.stat().st_mtime if path.exists() else 0.0

@@ -43,7 +43,8 @@ COUNTING_DUTY = DutySpec(
 
 def report_interval_s(state: ClusterState, node: str) -> float:
     """How long a node waits after it has reported a count; it varies, so that nodes do not report in waves."""
-    paced, share = max(0, len(state.members) - UNPACED_MAX), derive_seed(node, state.seq) / (1 << SEED_BITS)
+    paced = max(0, len(state.members) - UNPACED_MAX)
+    share = derive_seed(node, state.seq) / (1 << SEED_BITS)
     return 2 * share * paced / min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced / PAUSE_S))
 
 
@@ -54,7 +55,9 @@ class GameCountReporter:
         self, node: str, folder: NodeFolder, shards: ShardTable, may_count: Callable[[str], bool] = lambda _: False
     ) -> None:
         """`may_count` returns whether a guest counts its own games."""
-        self._node, self._folder, self._may_count = node, folder, may_count
+        self._node = node
+        self._folder = folder
+        self._may_count = may_count
         self.shards = shards
         self._next_at = 0.0  # when this node may report again, in monotonic seconds
         self._unindexed: dict[str, SelfplayCount] = {}  # by game: counted earlier, but no longer in the shard index
@@ -100,22 +103,26 @@ class GameCountReporter:
                 yield ReportSelfplayCount(game=learner.game, node=guest, count=count)
 
     def _decide_own_count(self, state: ClusterState, learner: Learner, *, is_alone: bool) -> Decision:
-        folder, node = self._folder.shards(learner.game), self._node
+        folder = self._folder.shards(learner.game)
+        node = self._node
         if not folder.exists():
             return Decision()
         try:
             counted = self.shards.index_and_count(learner.game, is_alone=is_alone)
         except (StorageError, OSError) as error:
-            self.error, reason = str(error), f"cannot count new games: {error}"
+            self.error = str(error)
+            reason = f"cannot count new games: {error}"
             return Decision(waits=(wait_condition(learner.game, "data", reason, is_stuck=True),))
         if counted is None:
             self.error = f"{folder} is still being scanned"
             return Decision()
-        total, pending = counted.total, counted.pending
+        total = counted.total
+        pending = counted.pending
         newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()
         count = SelfplayCount(games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest)
         known = learner.data.get(node, SelfplayCount())
-        indexed, count = count, _add_counts(count, self._unindexed.get(learner.game, SelfplayCount()))
+        indexed = count
+        count = _add_counts(count, self._unindexed.get(learner.game, SelfplayCount()))
         if count.games < known.games and pending:
             reason = f"{pending} shards will be counted once another node has verified a copy"
             return Decision(waits=(wait_condition(learner.game, "data", reason),))

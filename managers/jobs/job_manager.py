@@ -236,7 +236,8 @@ class JobManager:
             if name not in self._running and not (self.selfplay_pause_reason and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
-                size, network = parent_net_size(job, state), self.host.trusted_network
+                size = parent_net_size(job, state)
+                network = self.host.trusted_network
                 self._running[name] = ActiveJob(  # in a pause it is only released
                     job, cores, task, stop_reason=self.pause_reason, parent_size=size, trusted_network=network
                 )
@@ -250,7 +251,8 @@ class JobManager:
         """
         self._closing = True
         self._net_updater.close()
-        node, session = self._identity.node, self._identity.session
+        node = self._identity.node
+        session = self._identity.session
         waiting = [it for it in state.jobs.on(node) if it.session == session and it.id not in self._running]
         async with asyncio.TaskGroup() as group:
             for running in self._running.values():
@@ -269,7 +271,8 @@ class JobManager:
         self, tasks: set[asyncio.Task[None]], write_error: Callable[[], str]
     ) -> set[asyncio.Task[None]]:
         """Wait for jobs to end; returns the tasks of those whose process survives, or whose end cannot be written."""
-        waited_s, most_s = 0.0, self.host.settings.jobs.stop_seconds + PROPOSE_S
+        waited_s = 0.0
+        most_s = self.host.settings.jobs.stop_seconds + PROPOSE_S
         while tasks and waited_s < (min(END_S, most_s) if write_error() else most_s):
             _, tasks = await asyncio.wait(tasks, timeout=1.0)
             waited_s += 1.0
@@ -341,7 +344,8 @@ class JobManager:
         return True
 
     async def _acquire_files_and_gpus(self, running: ActiveJob, inputs: JobInputs) -> None:
-        job, waited_s = running.job, 0.0
+        job = running.job
+        waited_s = 0.0
         await inputs.fetch(job)
         while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
             if is_child_task(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
@@ -362,7 +366,9 @@ class JobManager:
 
     async def _start_job_processes(self, running: ActiveJob) -> JobProcess:
         """Start the processes of a job: all of them, or none."""
-        job, cores, children = running.job, running.cores, list[JobProcess]()
+        job = running.job
+        cores = running.cores
+        children = list[JobProcess]()
         if cores < job.cores:
             logger.warning("job %s requested %d cores; limited to the %d on this node", job.id, job.cores, cores)
         try:
@@ -404,7 +410,8 @@ class JobManager:
         processes = split_into_processes(running.job, running.cores)
         running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted_gpus(process.id))
         if (name := allocator.cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
-            running.gpu_name, running.device = name, ""
+            running.gpu_name = name
+            running.device = ""
 
     def _release_job_gpus(self, running: ActiveJob) -> None:
         for process in split_into_processes(running.job, running.cores):
@@ -413,7 +420,8 @@ class JobManager:
     async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
         """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
         done: JobMessage | None = None
-        job, began = running.job, time.monotonic()
+        job = running.job
+        began = time.monotonic()
         running.estimator = estimator = ProgressEstimator(effective_task(job.task))
         is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
         async for report in child.reports():
@@ -443,7 +451,8 @@ class JobManager:
 
     async def _propose_qualifier_result(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
         """Propose the qualification match of a gauntlet, by which its candidate may become the current net."""
-        games, wins = report.get("games"), report.get("wins")
+        games = report.get("games")
+        wins = report.get("wins")
         fields = {"job": job.id, "fence": job.fence, "games": games, "wins": wins}
         try:
             payload = QualifyCandidate.model_validate(fields, strict=True)

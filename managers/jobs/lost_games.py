@@ -24,7 +24,8 @@ class GamesLostError(LaunchError):
 
 def min_samples_to_start(state: ClusterState, job: Job) -> int:
     """The fewest samples with which a job may start; 0 if a loss could not be recorded for it."""
-    task, learner = job.task, state.learner(job.game)
+    task = job.task
+    learner = state.learner(job.game)
     if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:
         return 0
     new_samples = min(task.rows_made, learner.total_data.rows) - learner.trained_rows - learner.lost_rows

@@ -85,7 +85,8 @@ class MultiprocessSelfplayJob:
     def usage(self) -> JobUsage:
         """The memory and CPU time of all processes, and the longest silence."""
         usages = [child.usage() for child in self._children]
-        rss_bytes, cpu_s = sum(it.rss_bytes for it in usages), sum(it.cpu_s for it in usages)
+        rss_bytes = sum(it.rss_bytes for it in usages)
+        cpu_s = sum(it.cpu_s for it in usages)
         return JobUsage(rss_bytes, cpu_s, max(it.silent_s for it in usages))
 
     def _with_summed_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:

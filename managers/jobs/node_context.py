@@ -57,7 +57,8 @@ class JobNodeContext:
 
     async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
         """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
-        folder, settings = self.folder, self.settings
+        folder = self.folder
+        settings = self.settings
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
@@ -66,13 +67,15 @@ class JobNodeContext:
             spec = await self.gauntlets.adapt_spec(job, spec, SCHEMA_NEWEST if state is None else state.schema_version)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
             spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
-        kind, game = job.process_kind, job.game
+        kind = job.process_kind
+        game = job.game
         memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
         if isinstance(spec, SelfplaySpec):
             options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
             spec = spec.model_copy(update={"memory_bytes_max": memory.planned_bytes, **options})
         if kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):
-            network, is_auto = self.trusted_network, settings.training.machines == "auto"
+            network = self.trusted_network
+            is_auto = settings.training.machines == "auto"
             options = await asyncio.to_thread(
                 ddp_group_options, job, folder, network, only_if_faster=is_auto, preferred=self.published_hosts
             )

@@ -54,8 +54,10 @@ class NoQuorumSelfplay:
     """
 
     def __init__(self, jobs: JobManager, machine: LocalMachine, monotonic: Callable[[], float]) -> None:
-        self._jobs, self._host = jobs, jobs.host
-        self._machine, self._monotonic = machine, monotonic
+        self._jobs = jobs
+        self._host = jobs.host
+        self._machine = machine
+        self._monotonic = monotonic
         self._since_s: float | None = None  # since when the state cannot be written
         self._failed_s = -RETRY_S
         self._numbers = count(1)
@@ -126,14 +128,16 @@ class NoQuorumSelfplay:
             self._jobs.release_gpus(name)
             self._record_failure(name, str(error))
             return
-        game, net = task.game, task.model[:16]
+        game = task.game
+        net = task.model[:16]
         logger.warning("%s: continuing selfplay of %s with %s until the cluster can assign jobs again", name, game, net)
         process = self._processes[name] = NoQuorumSelfplayProcess(job, child)
         process.task = group.create_task(self._monitor_process(process), name=name)
 
     async def _monitor_process(self, process: NoQuorumSelfplayProcess) -> None:
         """Read the reports of a process until it ends, then remove its folder."""
-        child, name = process.child, process.job.id
+        child = process.child
+        name = process.job.id
         try:
             async for report in child.reports():
                 process.report.update(report)

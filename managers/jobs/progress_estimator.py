@@ -96,7 +96,8 @@ class ProgressEstimator:
         return None
 
     def _estimate_selfplay(self, task: SelfplayTask, report: Report, spent_s: float) -> ProgressMetrics | None:
-        games, written = get_number(report, "games"), get_number(report, "written_games")
+        games = get_number(report, "games")
+        written = get_number(report, "written_games")
         if games is None:
             return None
         per_s = self._update_rate(spent_s, games)
@@ -115,7 +116,8 @@ class ProgressEstimator:
         return ProgressMetrics(share=_fraction(step, steps), per_s=per_s, run=run, loss=loss)
 
     def _estimate_gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> ProgressMetrics | None:
-        role, games = report.get("opponent"), get_number(report, "games")
+        role = report.get("opponent")
+        games = get_number(report, "games")
         won = None if self.gauge is None else self.gauge.heuristic_share
         if games is None or games <= 0:
             return None
@@ -127,7 +129,8 @@ class ProgressEstimator:
         else:
             return None
         matchups = list(self._all_matchup_forecasts(task))
-        played, done = sum(it.played for it in matchups), sum(it.played * it.cost_per_game for it in matchups)
+        played = sum(it.played for it in matchups)
+        done = sum(it.played * it.cost_per_game for it in matchups)
         least, likely, most = (
             sum(getattr(it, name) * it.cost_per_game for it in matchups) for name in ("least", "likely", "most")
         )
@@ -163,9 +166,11 @@ class ProgressEstimator:
 
 def _forecast_matchup_length(role: str, games: float, report: Report) -> MatchupLengthForecast:
     """A matchup that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
-    llr, cap = get_number(report, "llr") or 0.0, get_number(report, "cap") or GAME_CAPS[role]
+    llr = get_number(report, "llr") or 0.0
+    cap = get_number(report, "cap") or GAME_CAPS[role]
     bound = get_number(report, "high" if llr > 0 else "low") or 0.0
-    most, reached = max(0.0, cap - games), llr / bound if bound else 0.0
+    most = max(0.0, cap - games)
+    reached = llr / bound if bound else 0.0
     if reached >= 1:
         return MatchupLengthForecast(role, games, 0, 0, 0)
     least = min(most, CHUNK_GAMES)
@@ -177,7 +182,8 @@ def _estimate_run_time(
     spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None
 ) -> RunTimeEstimate:
     """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
-    least_s, most_s = left_s if least_s is None else least_s, left_s if most_s is None else most_s
+    least_s = left_s if least_s is None else least_s
+    most_s = left_s if most_s is None else most_s
     remaining_s = FASTER * least_s, left_s, SLOWER * most_s
     low_s, likely_s, high_s = (_clamp_metric(spent_s + max(0.0, it)) for it in remaining_s)
     return RunTimeEstimate(low_s=low_s, likely_s=likely_s, high_s=high_s)

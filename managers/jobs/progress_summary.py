@@ -71,7 +71,8 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
         return stage
     match kind:
         case "selfplay":
-            games, net = get_number(report, "games"), report.get("model")
+            games = get_number(report, "games")
+            net = report.get("model")
             now_with = f", now with {net[:16]}" if isinstance(net, str) else ""
             return "" if games is None else f"{games:.0f} games{now_with}{_format_gpu_wait(report)}"
         case "training" | "rival":
@@ -82,7 +83,8 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
         case "gauntlet":
             return _format_gauntlet_progress(report)
         case _:
-            met, opponents = get_number(report, "met"), get_number(report, "opponents")
+            met = get_number(report, "met")
+            opponents = get_number(report, "opponents")
             if met is None or opponents is None:
                 return "playing" if "device" in report else ""
             return f"{met:.0f} of {opponents:.0f} opponents played"
@@ -102,7 +104,9 @@ def _format_gpu_wait(report: Mapping[str, object]) -> str:
 
 
 def _format_training_progress(report: Mapping[str, object]) -> str:
-    step, steps, loss = get_number(report, "step"), get_number(report, "steps"), get_number(report, "total")
+    step = get_number(report, "step")
+    steps = get_number(report, "steps")
+    loss = get_number(report, "total")
     if step is None or steps is None:
         return ""
     return f"step {step:.0f} of {steps:.0f}" + ("" if loss is None else f", loss {loss:.3f}")

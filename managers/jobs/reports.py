@@ -112,7 +112,8 @@ class ActivityTracker:
 
     def set_blocked_on_reader(self, *, waiting: bool, now: float) -> None:
         """Start or end a period in which the job waits for the reader of its reports, and so cannot show activity."""
-        self._waiting, self._last = waiting, now
+        self._waiting = waiting
+        self._last = now
 
     def silent_s(self, now: float) -> float:
         """Seconds since the last activity; 0 while the job is waiting for its reader."""

@@ -91,7 +91,9 @@ class SlurmSharedFiles:
             return
         from ringrift_core.registry import ModelRegistry  # noqa: PLC0415 - only training runs need it
 
-        registry, now, key = ModelRegistry(self._spec["registry"]), datetime.now(UTC), self._spec["game"]
+        registry = ModelRegistry(self._spec["registry"])
+        now = datetime.now(UTC)
+        key = self._spec["game"]
         if registry.register_read(self._candidate, now, ConfigKey.parse(key), lambda _digest: True) is None:
             registry.register(self._candidate, now)
 

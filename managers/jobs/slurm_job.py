@@ -134,7 +134,11 @@ def main() -> int:
 
 def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
     """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
-    queried_at, ended_at, is_cancelled, beats, state = -QUERY_S, None, False, 0, "PENDING"
+    queried_at = -QUERY_S
+    ended_at = None
+    is_cancelled = False
+    beats = 0
+    state = "PENDING"
     while (code := job.files.forward_output()) is None:
         sleep(POLL_S)
         now = monotonic()

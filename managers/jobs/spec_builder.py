@@ -82,7 +82,9 @@ def build_job_spec(
 
 def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
     """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
-    node, state, game = settings.local.node, settings.state, job.game
+    node = settings.local.node
+    state = settings.state
+    game = job.game
     is_urgent = (
         state is not None and job.node is not None and needs_urgent_game_copies(settings.current, state, job.node)
     )
@@ -97,7 +99,8 @@ def ddp_group_options(
     job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool, preferred: tuple[str, ...] = ()
 ) -> dict[str, object]:
     """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
-    task, home = job.task, folder.job(job.id)
+    task = job.task
+    home = folder.job(job.id)
     if isinstance(task, tasks.TrainingHelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")

@@ -91,10 +91,12 @@ class ConsensusBase(Generic[S, R]):
 
     def _set_initial_state(self, state: S, version: int) -> None:
         """Set the state at the start, without calling listeners."""
-        self._state, self._version = state, version
+        self._state = state
+        self._version = version
 
     def _replace_state(self, state: S, version: int) -> None:
-        version_before, before = self._version, self._state
+        version_before = self._version
+        before = self._state
         self._set_initial_state(state, version)
         for listener in self._snapshot_listeners:
             listener(version_before, before, state)

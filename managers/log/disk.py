@@ -83,7 +83,8 @@ class DiskFile:
         left = memoryview(content)
         while left:
             done = os.pwrite(self._handle, left, offset)
-            left, offset = left[done:], offset + done
+            left = left[done:]
+            offset = offset + done
 
     def truncate(self, size: int) -> None:
         """Cut the file to a size in bytes."""
@@ -184,7 +185,8 @@ def _describe_lock_holder(lock: int) -> str:
     try:
         pid, _, host = os.pread(lock, 300, 0).decode("ascii").strip().partition(" ")
     except (OSError, ValueError):
-        pid, host = "", ""
+        pid = ""
+        host = ""
     if not (pid.isdecimal() and host.isprintable()):
         return "another process"
     return f"process {pid}" if host == platform.node() else f"process {pid} of {host}"

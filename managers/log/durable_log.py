@@ -146,7 +146,8 @@ class DurableLog:
             yield from self._write_atomically(file, file_name(SNAPSHOT, number), content)
             self._close_file(file)
         log_recovery.read_snapshot(self._files, number)
-        previous, self._snapshot = self._snapshot, number
+        previous = self._snapshot
+        self._snapshot = number
         self._bytes -= before
         self._damaged = False
         self._delete_old_files(previous)
@@ -167,7 +168,11 @@ class DurableLog:
             if name.startswith(TEMP_PREFIX):
                 self._files.remove(name)
         if stored is None:
-            self._last, self._snapshot, self._firsts, self._bytes, self._damaged = 0, 0, [], 0, False
+            self._last = 0
+            self._snapshot = 0
+            self._firsts = []
+            self._bytes = 0
+            self._damaged = False
             self._unusable_reason = ""
             self._start_segment()
             return RecoveredLog(0, None, (), ())
@@ -198,8 +203,10 @@ class DurableLog:
 
     def _start_segment(self, schema: int = log_format.VERSION) -> None:
         """Continue in a new log file, which replaces an empty one. Its name implies that all records are durable."""
-        first, schema = self._last + 1, max(schema, self._schema)
-        name, salt = file_name(LOG, first), self._new_salt()
+        first = self._last + 1
+        schema = max(schema, self._schema)
+        name = file_name(LOG, first)
+        salt = self._new_salt()
         file = self._create_temp_file(name)
         header = log_format.encode_header(log_format.LOG_MAGIC, salt, first, schema)
         for _ in self._write_atomically(file, name, header):

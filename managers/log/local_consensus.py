@@ -87,7 +87,8 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
     @property
     def write_problem(self) -> str:
         """Why commands cannot be written; "" when the latest write succeeded. Only for the event loop's thread."""
-        now, since = asyncio.get_running_loop().time(), self._writing_since
+        now = asyncio.get_running_loop().time()
+        since = self._writing_since
         if since is not None and now - since > SLOW_S:
             return f"the disk has not responded for {now - since:.0f} s"
         return self._write_error

@@ -14,7 +14,8 @@ from managers.state.schema_header import SCHEMA_NEWEST
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
 VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support
-LOG_MAGIC, SNAPSHOT_MAGIC = b"RINGLOG\n", b"RINGSNP\n"
+LOG_MAGIC = b"RINGLOG\n"
+SNAPSHOT_MAGIC = b"RINGSNP\n"
 HEADER = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
 FRAME_MAGIC = b"\xf1RRF"
 FRAME = struct.Struct("<4sIIQ8s")  # magic, records, payload bytes, number of the first record, payload checksum
@@ -115,18 +116,21 @@ def decode_log(content: bytes, first: int, name: str) -> DecodedLogFile:
     """Decode a log file up to its first invalid frame; StorageError for a damaged header or a missing record."""
     salt, version = _decode_header(content, LOG_MAGIC, first, name)
     frames: list[LogFrame] = []
-    number, at = first, HEADER_BYTES
+    number = first
+    at = HEADER_BYTES
     while frame := _decode_frame(content, salt, at):
         if frame.first != number:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
         frames.append(frame)
-        number, at = frame.last_number + 1, frame.end
+        number = frame.last_number + 1
+        at = frame.end
     return DecodedLogFile(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
 
 
 def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
     """Check a file's header, which must contain `number`, and return its salt and version."""
-    fields, digest = content[: HEADER.size], content[HEADER.size : HEADER_BYTES]
+    fields = content[: HEADER.size]
+    digest = content[HEADER.size : HEADER_BYTES]
     if len(content) < HEADER_BYTES or not content.startswith(magic) or digest != _checksum(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
     _, version, salt, stored = HEADER.unpack(fields)

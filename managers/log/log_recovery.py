@@ -14,7 +14,8 @@ from managers.log.disk import LogFolderProtocol
 from managers.log.log_format import REPAIR_HINT
 from ringrift_core.errors import StorageError
 
-LOG, SNAPSHOT = "log", "snapshot"
+LOG = "log"
+SNAPSHOT = "snapshot"
 NAME = re.compile(r"(log|snapshot)-([0-9]{20})")
 
 
@@ -59,7 +60,8 @@ def read_snapshot(files: LogFolderProtocol, number: int) -> bytes:
 def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
     """Read all acknowledged records; None in a folder without a log, StorageError when some of them are damaged."""
     names = files.names()
-    firsts, snapshots = parse_file_numbers(names, LOG), parse_file_numbers(names, SNAPSHOT)
+    firsts = parse_file_numbers(names, LOG)
+    snapshots = parse_file_numbers(names, SNAPSHOT)
     if not firsts and not snapshots:
         return None
     number, snapshot, damaged = _read_newest_snapshot(files, snapshots)

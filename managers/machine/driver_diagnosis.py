@@ -59,7 +59,8 @@ def explain_missing_devices(root: Path, known: Sequence[int]) -> str:
 
 def explain_cuda_failure(root: Path = FS_ROOT) -> str:
     """Why new processes cannot compute on GPUs that NVML still shows; "" if no reason is known."""
-    running, library = loaded_driver_version(root), driver_library_version(root)
+    running = loaded_driver_version(root)
+    library = driver_library_version(root)
     if running and library and running != library:  # this process loaded the library before the upgrade
         return explain_version_mismatch(library, root)
     if (root / "dev" / MEMORY).exists() or RESTRICTED.search(_read_text(root / "proc/self/status")) is None:

@@ -229,13 +229,15 @@ class GpuProbe:
 
     def _read_temperature(self, handle: Any) -> int | None:  # noqa: ANN401
         """The temperature; drivers before version 570 know only the older function."""
-        nvml, sensor = self._nvml, pynvml.NVML_TEMPERATURE_GPU
+        nvml = self._nvml
+        sensor = pynvml.NVML_TEMPERATURE_GPU
         celsius: int | None = query_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
         return query_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if celsius is None else celsius
 
     def _list_processes(self, devices: tuple[Gpu, ...]) -> tuple[GpuProcess, ...]:
         """The processes that compute on these devices, as far as the driver reports; slices are left out."""
-        known, processes = {gpu.uuid for gpu in devices}, []
+        known = {gpu.uuid for gpu in devices}
+        processes = []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)

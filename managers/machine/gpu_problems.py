@@ -173,7 +173,8 @@ def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
 def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: int) -> str:
     """The text about GPUs that idle although they have jobs; `idle` has their load by index, `gpus` counts all."""
     jobs = max(use.jobs[index] for index in idle)
-    low, high = f"{min(idle.values()):.0f}", f"{max(idle.values()):.0f}"
+    low = f"{min(idle.values()):.0f}"
+    high = f"{max(idle.values()):.0f}"
     percent = low if low == high else f"{low} to {high}"
     which = f"GPU {next(iter(idle))} was" if len(idle) == 1 else f"{len(idle)} GPUs were"
     whose = "1 job" if jobs == 1 else f"{jobs} jobs"

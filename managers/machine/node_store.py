@@ -36,9 +36,11 @@ MIGRATIONS = (  # statements that lead from each version to the next; one that w
 # Not a migration: earlier releases ignore this table, but would refuse a new version after a rollback
 RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL,
     value TEXT NOT NULL, UNIQUE (kind, name))"""
-NAME, DAMAGED = "state of a node", "stop the node and move the file aside: the node will create a new one"
+NAME = "state of a node"
+DAMAGED = "stop the node and move the file aside: the node will create a new one"
 EPOCH = "cluster_epoch"  # a name in node_meta; its value never decreases
-MINUTE_S, HOUR_S = 60, 3600
+MINUTE_S = 60
+HOUR_S = 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
 REFUSALS_S = 7 * 24 * HOUR_S
 AHEAD_S = 2 * HOUR_S  # rows that are further ahead than this come from a clock that was set back since
@@ -174,7 +176,8 @@ class NodeStore:
 
     def close(self) -> None:
         """Close the file. Idempotent."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with suppress(sqlite3.Error):  # everything that was acknowledged is on the disk
                 connection.close()
@@ -269,7 +272,8 @@ def put_sample_action(sample: ResourceSample) -> StoreAction:
 
 def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
     """Return a database action that adds `count` to the requests refused with this error code in the hour of `at`."""
-    hour, name = int(at // HOUR_S), code[:NAME_CHARS_MAX]
+    hour = int(at // HOUR_S)
+    name = code[:NAME_CHARS_MAX]
     if not 0 < count <= COUNT_MAX:
         raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
 
@@ -281,7 +285,8 @@ def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
             "ON CONFLICT (hour, code) DO UPDATE SET count = count + excluded.count",
             (hour, known, count),
         )
-        first, last = int((at - REFUSALS_S) // HOUR_S), int((at + AHEAD_S) // HOUR_S)
+        first = int((at - REFUSALS_S) // HOUR_S)
+        last = int((at + AHEAD_S) // HOUR_S)
         connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first, last))
 
     return act

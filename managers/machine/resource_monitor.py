@@ -71,7 +71,8 @@ class ResourceMonitor:
 
     def measure(self, gpu_use: GpuJobAllocation = NO_USE) -> ResourceSnapshot:
         """Return the resources now; `gpu_use` says how the node's jobs use the GPUs."""
-        disk, memory = shutil.disk_usage(self._root), usable_memory()
+        disk = shutil.disk_usage(self._root)
+        memory = usable_memory()
         memory_floor = int(MEMORY_FREE_SHARE_MIN * memory.total_bytes)
         pressure = None
         if disk.free < self._floor_bytes:

@@ -189,7 +189,8 @@ class StateManager:
 
     def _request_close(self) -> None:
         with self._queue_changed:
-            self._open, self._closing = False, True
+            self._open = False
+            self._closing = True
             self._queue_changed.notify()
 
     def _fail_pending_calls(self) -> None:

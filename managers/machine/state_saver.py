@@ -80,7 +80,9 @@ class LocalStateSaver:
             self._save_error = ""
 
     async def _save(self) -> None:
-        now, leadership, resources = self._clock(), self._source.state.roles.get(LEADER), self._machine.resources
+        now = self._clock()
+        leadership = self._source.state.roles.get(LEADER)
+        resources = self._machine.resources
         if leadership is not None and leadership.seq > self._epoch:
             await self._state_manager.see_epoch(leadership.seq)
             self._epoch = leadership.seq

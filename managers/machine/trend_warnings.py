@@ -43,7 +43,8 @@ def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> C
     if len(samples) < 4 or samples[-1].at - samples[0].at < SPAN_MIN_S:
         return None
     quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is not a trend
-    earlier, later = samples[:quarter], samples[-quarter:]
+    earlier = samples[:quarter]
+    later = samples[-quarter:]
     passed_s = median(it.at for it in later) - median(it.at for it in earlier)
     free_bytes = median(it.disk_free_bytes for it in later)
     per_s = (median(it.disk_free_bytes for it in earlier) - free_bytes) / passed_s

@@ -97,12 +97,14 @@ class ModelInstaller:
         return tuple(it for learner in state.learners.values() for it in self._verify_champion_file(learner, now))
 
     def _install_champion(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
-        key, at = ConfigKey.parse(learner.game), utc_datetime(now)
+        key = ConfigKey.parse(learner.game)
+        at = utc_datetime(now)
         blocked = self.registry.blocked() if learner.blocked else {}
         for sha256, reason in learner.blocked.items():
             if sha256 not in blocked:
                 self.registry.block(sha256, reason or "blocked", at)
-        reign, present = learner.current_reign, self.registry.production(key)
+        reign = learner.current_reign
+        present = self.registry.production(key)
         if reign is None:
             return
         if present is None or present.sha256 != reign.sha256:

@@ -171,7 +171,8 @@ class ManualPromotion:
         return len(self._consensus.state.members) <= 1
 
     def _current_ticket(self, number: int) -> PromotionTicket | None:
-        state, local = self._consensus.state, self._local_tickets.get(number)
+        state = self._consensus.state
+        local = self._local_tickets.get(number)
         found = find_ticket_net(state, number) if local is None else None
         if found is None:
             return local
@@ -236,15 +237,18 @@ class ManualPromotion:
 
     def _build_command(self, request: PromotionRequest, net: AdmittedNet) -> QueueGauntlet | Promote | str:
         """The command for a request; otherwise why it is refused, or "" if the state has all that it needs."""
-        state, settings = self._consensus.state, self._controller.settings
-        game, short = str(request.config_key), net.sha256[:16]
+        state = self._consensus.state
+        settings = self._controller.settings
+        game = str(request.config_key)
+        short = net.sha256[:16]
         learner = state.learner(game)
         if not request.force and net.sha256 == learner.champion:
             return f"{short} is already champion"
         if not request.force and net.sha256 in learner.blocked:
             return f"{short} is blocked ({learner.blocked[net.sha256]}); only a forced promotion can make it champion"
         if request.force or settings.promotion.skip_gauntlet:
-            reason, present = request.reason if request.force else SKIPPED, build_promotion_context(learner)
+            reason = request.reason if request.force else SKIPPED
+            present = build_promotion_context(learner)
             forced = PromotionPolicy().force(request.config_key, net.sha256, net.rules_digest, present, reason)
             if not forced.promoted:
                 return forced.reason

@@ -79,11 +79,13 @@ class ManualRollback:
 
     def should_rollback(self, model_id: str, thresholds: RollbackThresholds | None = None) -> tuple[bool, str]:
         """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""
-        learner, thresholds = self._learner(model_id), thresholds or self.thresholds
+        learner = self._learner(model_id)
+        thresholds = thresholds or self.thresholds
         decision = self._rollback_manager.should_rollback(learner, self._clock(), thresholds)
         if decision is None:
             return False, f"{model_id} has no champion"
-        baseline, rating = self.baseline_elo(learner.game), learner.rating(learner.champion)
+        baseline = self.baseline_elo(learner.game)
+        rating = learner.rating(learner.champion)
         if not decision.should_roll_back and baseline is not None and rating is not None and rating.bound != "lower":
             drop_elo = baseline - rating.elo
             if drop_elo - rating.margin > thresholds.elo_drop_threshold:
@@ -98,7 +100,8 @@ class ManualRollback:
             baseline = net.user_baseline
             return baseline.elo if learner.is_elo_comparable(baseline.search, baseline.scale) else None
         # Baselines from before state schema 2 are only in the registry of the node that received them.
-        key, registry = ConfigKey.parse(model_id), self._installer.registry
+        key = ConfigKey.parse(model_id)
+        registry = self._installer.registry
         present = registry.production(key)
         if present is None or present.sha256 != learner.champion or not learner.is_elo_comparable(1):
             return None

@@ -37,7 +37,8 @@ class NetVersionResolver:
         """
         if version is None and prefix is None:
             return None
-        game, former = self._learner.game, self._former_champions()
+        game = self._learner.game
+        former = self._former_champions()
         if version is not None and prefix is None:
             matches = self._matching_nets(version)
         else:

@@ -91,7 +91,8 @@ def build_ticket(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
 
 def _rebuild_request(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionRequest:
     """The latest request for a net, as far as the state shows it."""
-    key, path = ConfigKey.parse(learner.game), model_path_for_digest(net.sha256)
+    key = ConfigKey.parse(learner.game)
+    path = model_path_for_digest(net.sha256)
     promotions = [reign for reign in learner.reigns if reign.sha256 == net.sha256 and reign.kind != "rollback"]
     if net.status is NetStatus.PROMOTED and promotions and promotions[-1].kind == "manual":
         reason = promotions[-1].reason.removeprefix(FORCED_PREFIX)

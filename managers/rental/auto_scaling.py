@@ -80,7 +80,8 @@ class AutoScaler:
 
     def decide_scale_up(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many machines to rent now at most, and why not more; call it once for each check."""
-        had_work, self._had_work = self._had_work, bool(cluster.work)
+        had_work = self._had_work
+        self._had_work = bool(cluster.work)
         count, message = self.count_rentable_machines(ledger, cluster, now)
         if count and not had_work and ledger.rentals:
             return 0, "additional machines would have been idle at the last check"
@@ -88,7 +89,9 @@ class AutoScaler:
 
     def count_rentable_machines(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
         """How many more machines are allowed and useful; if none, why."""
-        plan, count, useful = ledger.plan, len(ledger.rentals), count_useful_machines(ledger, cluster)
+        plan = ledger.plan
+        count = len(ledger.rentals)
+        useful = count_useful_machines(ledger, cluster)
         if ledger.end_all_at:
             message = "all machines are being shut down"
         elif not plan.machines:
@@ -135,7 +138,9 @@ class AutoScaler:
         self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
     ) -> tuple[list[MatchedOffer], str]:
         """The best `count` choices that the plan allows together; if there are fewer, why."""
-        selected, totals, reason = list[MatchedOffer](), _PlanUsageTotals(ledger), ""
+        selected = list[MatchedOffer]()
+        totals = _PlanUsageTotals(ledger)
+        reason = ""
         for choice in rank_offers(ledger, choices):
             for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
                 message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice)
@@ -158,8 +163,10 @@ class AutoScaler:
         return self.best_offer(ledger, [MatchedOffer(request, offer)], now)[1]
 
     def _plan_violation(self, plan: RentalPlan, totals: _PlanUsageTotals, choice: MatchedOffer) -> str:
-        request, meter = choice.request, TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
-        rate, same = totals.rate + choice.offer.dollars_per_hour, totals.machines[request.label]
+        request = choice.request
+        meter = TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
+        rate = totals.rate + choice.offer.dollars_per_hour
+        same = totals.machines[request.label]
         if exceeds_limit(rate, plan.max_dollars_per_hour):
             return (
                 f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
@@ -208,7 +215,8 @@ def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[Matched
 
 
 def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
-    offer, account = choice.offer, ledger.account_status(choice.offer.provider)
+    offer = choice.offer
+    account = ledger.account_status(choice.offer.provider)
     bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
     if now - account.listed_at > LISTED_S + 2 * ledger.listing_allowance_s:
         return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"

@@ -94,7 +94,8 @@ def build_cost_report(
     ledger: Ledger, waits: str, would_rent: Sequence[MatchedOffer], now: float, *, nothing_left: bool
 ) -> CostReport:
     """Everything that people want to know of a ledger."""
-    rate, lasts_s = sum(it.hourly_cost(now) for it in ledger.rentals.values()), budget_runway_s(ledger)
+    rate = sum(it.hourly_cost(now) for it in ledger.rentals.values())
+    lasts_s = budget_runway_s(ledger)
     machines = (
         MachineCosts(
             name=it.name, node=it.node_name, provider=it.provider, kind=it.kind, phase=it.phase,

@@ -224,7 +224,9 @@ class Ledger(StateRecord):
 
     def with_rentals_closed(self, rental: Rental, *others: Rental) -> "Ledger":
         """The ledger after the end of rentals, whose costs and work are still counted."""
-        ended, rentals, kinds = (rental, *others), dict(self.rentals), dict(self.past_kinds)
+        ended = (rental, *others)
+        rentals = dict(self.rentals)
+        kinds = dict(self.past_kinds)
         for gone in ended:
             rentals.pop(gone.name, None)
             if gone.machine_id:

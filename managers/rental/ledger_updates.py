@@ -103,7 +103,8 @@ def reconcile_with_listing(
         return ledger
     ledger = accrue_running_costs(ledger, requested_at)  # at the prices until now
     known = [it for it in ledger.rentals.values() if it.provider == provider]
-    by_id, by_name = {it.machine_id: it for it in known}, {it.name: it for it in known if not it.machine_id}
+    by_id = {it.machine_id: it for it in known}
+    by_name = {it.name: it for it in known if not it.machine_id}
     ours = [it for it in machines if it.name.startswith(ledger.name_prefix)]
     rentals = dict(ledger.rentals)
     for machine in ours:

@@ -18,7 +18,8 @@ ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAININ
 
 def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) -> Ledger:
     """Drain or destroy the machines that may not stay."""
-    left_s, ending_s = budget_runway_s(ledger), shutdown_reserve_s(settings, len(ledger.rentals))
+    left_s = budget_runway_s(ledger)
+    ending_s = shutdown_reserve_s(settings, len(ledger.rentals))
     if ledger.end_all_at:
         return _end_all_machines(ledger, now, "all machines are being shut down")
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
@@ -49,7 +50,8 @@ def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
 
 def surplus_machines(ledger: Ledger) -> list[Rental]:
     """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
-    plan, staying = ledger.plan, [it for it in ledger.rentals.values() if it.phase in STAYING]
+    plan = ledger.plan
+    staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
     surplus = [it for it in staying if _is_too_expensive(it)]
     kept = [it for it in staying if not _is_too_expensive(it)]
     kept.sort(key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at))

@@ -26,7 +26,10 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
     if ledger.rentals:
         before = cluster.elo if ledger.elo_before is None else ledger.elo_before
         ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
-    ended, faulty, starting, running = list[Rental](), list[Rental](), list[Rental](), list[Rental]()
+    ended = list[Rental]()
+    faulty = list[Rental]()
+    starting = list[Rental]()
+    running = list[Rental]()
     for rental in ledger.rentals.values():
         node = cluster.nodes.get(rental.node_name)
         gone = is_confirmed_gone(rental, ledger.account_status(rental.provider), settings.proof_seconds)
@@ -97,7 +100,8 @@ def _release_if_faulty(
     """The rental on its way out if its host is at fault; None otherwise."""
     if node is not None and node.is_withdrawn:  # it has nothing worth handing over
         return with_phase(rental, RentalPhase.ENDING, now, "its games failed verification")
-    rate, price = rental.hourly_traffic_cost, rental.traffic.price
+    rate = rental.hourly_traffic_cost
+    price = rental.traffic.price
     if rate > max(rental.running_hourly_price, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
         meter = rental.traffic.model_copy(
             update={"dollars_per_hour": rental.running_hourly_price}
@@ -130,7 +134,8 @@ def _update_running_phase(
     rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool
 ) -> Rental:
     """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
-    silent_s, idle_s = now - rental.heard_at, now - max(rental.worked_at, rental.since)
+    silent_s = now - rental.heard_at
+    idle_s = now - max(rental.worked_at, rental.since)
     is_lost = gone or rental.status is MachineStatus.FAILED
     if silent_s >= (settings.proof_seconds if is_lost else SILENT_LAGS * settings.lag_seconds):
         return with_phase(rental, RentalPhase.ENDING, now, f"its node has been silent for {silent_s:.0f} s")

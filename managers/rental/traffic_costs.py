@@ -79,12 +79,15 @@ class TrafficCostMeter(StateRecord):
 
     def record(self, reading: TrafficReading) -> Self:
         """The meter after a reading; one that is not newer than the latest changes nothing."""
-        previous, elapsed_s = self.reading, reading.at - self.settled_at
+        previous = self.reading
+        elapsed_s = reading.at - self.settled_at
         if elapsed_s <= 0:
             return self
-        total, rate = self.dollars_until(reading.at), self.dollars_per_hour
+        total = self.dollars_until(reading.at)
+        rate = self.dollars_per_hour
         if previous is not None:
-            received, sent = reading.received_bytes - previous.received_bytes, reading.sent_bytes - previous.sent_bytes
+            received = reading.received_bytes - previous.received_bytes
+            sent = reading.sent_bytes - previous.sent_bytes
             if min(received, sent) < 0:  # restarted: the estimate stands for the traffic before that
                 total += self._cost(reading.received_bytes, reading.sent_bytes, elapsed_s)
             else:

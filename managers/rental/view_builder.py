@@ -33,7 +33,8 @@ def build_cluster_view(
     state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
     """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
-    jobs, limit = state.jobs.assigned_by_node(), find_demand_limit(state, settings, observed.efficiency)
+    jobs = state.jobs.assigned_by_node()
+    limit = find_demand_limit(state, settings, observed.efficiency)
     nodes = {
         node: RentedNodeActivity(
             is_heard=node not in observed.silent,

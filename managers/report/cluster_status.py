@@ -148,6 +148,7 @@ def next_promotable_net(learner: Learner) -> str | None:
 
 def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
-    gate, players = gauntlet_options(settings), ConfigKey.parse(game).players
+    gate = gauntlet_options(settings)
+    players = ConfigKey.parse(game).players
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
     return {name: to_multiplayer_win_rate(share, players) if 0 < share < 1 else share for name, share in shares.items()}

@@ -64,7 +64,9 @@ def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
     minutes = round(efficiency.period_s / 60)
     period = count_with_noun(minutes, "minute") if minutes > 1 else "minute"
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
-    text, detail, remedy = f"{percent} % of the paid GPU time reached training in the last {period}.", "", ""
+    text = f"{percent} % of the paid GPU time reached training in the last {period}."
+    detail = ""
+    remedy = ""
     if efficiency.bottleneck is not None:
         lost_to, remedy = BOTTLENECKS[WasteCause(efficiency.bottleneck)]
         detail = f"{100 * efficiency.wasted[efficiency.bottleneck]:.0f} % went to {lost_to}."
@@ -78,8 +80,10 @@ def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, gam
     net = learner.nets.get(learner.player or "")
     if net is None:
         return ""
-    settings, size = pace.settings, net.arch
-    sims, run = pace.choose_sims(state, game), pace.choose_run_size(state, game)
+    settings = pace.settings
+    size = net.arch
+    sims = pace.choose_sims(state, game)
+    run = pace.choose_run_size(state, game)
     searches = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         searches += ", because training could not keep up if games were played faster"
@@ -95,9 +99,11 @@ def _describe_multi_node_training(state: ClusterState, settings: Settings, game:
     if state.schema_version < TrainingChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
-    most, engine = DdpGroupPlanner(state, settings).machines_max(batch), "ddp"
+    most = DdpGroupPlanner(state, settings).machines_max(batch)
+    engine = "ddp"
     if most == 1:
-        most, engine = diloco_machines_max(state, settings), "diloco"
+        most = diloco_machines_max(state, settings)
+        engine = "diloco"
     when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
     shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
     rival = find_rival_net_to_train(state, game, settings)

@@ -150,7 +150,9 @@ def describe_cancel_effect(job: Job) -> str:
 
 def _explain_queued(job: Job, context: DispatchContext) -> str:
     """Why a job is still queued: as in the waits of the status, but with the reason of every node."""
-    state, now, settings = context.state, context.now, context.settings
+    state = context.state
+    now = context.now
+    settings = context.settings
     if state.halt is not None:
         return f"halted by {state.halt.by}: {state.halt.reason}"
     if later := describe_retry(job, now):

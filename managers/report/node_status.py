@@ -119,7 +119,8 @@ class StatusInputs:
 
 def collect_job_activity(pipeline: Pipeline) -> Mapping[str, JobActivity]:
     """The running jobs of all nodes, as far as this node knows."""
-    usage, running = pipeline.node.jobs.usage(), pipeline.node.jobs.running
+    usage = pipeline.node.jobs.usage()
+    running = pipeline.node.jobs.running
     return {
         name: JobActivity(dict(it.progress), usage.get(name), progress, it.gpus, it.device)
         if (it := running.get(name)) is not None
@@ -143,7 +144,8 @@ def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
 
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
-    status, seen = _status_without_conditions(inputs), inputs.known_nodes
+    status = _status_without_conditions(inputs)
+    seen = inputs.known_nodes
     gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines)
     dated = (
         condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
@@ -165,7 +167,9 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
 
 
 def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatus:
-    state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
+    state = inputs.state
+    node = inputs.settings.node.node_id
+    seen = inputs.known_nodes
     games = _GameStatusBuilder(inputs)
     rows = tuple(games.build_game_status(game) for game in inputs.games)
     nodes = builders.build_node_rows(state, node, inputs.silent, inputs.versions, seen)
@@ -253,19 +257,24 @@ class _GameStatusBuilder:
         return build_job_row(job, self._inputs.work.get(job.id), eta)
 
     def build_game_status(self, game: str) -> status_records.GameStatus:
-        inputs, eta = self._inputs, self._estimators[game]
-        state, learner = eta.state, eta.state.learner(game)
+        inputs = self._inputs
+        eta = self._estimators[game]
+        state = eta.state
+        learner = eta.state.learner(game)
         playing = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        per_h, total = inputs.games_per_h.get(game), learner.total_data_without_nodes(inputs.withdrawn)
+        per_h = inputs.games_per_h.get(game)
+        total = learner.total_data_without_nodes(inputs.withdrawn)
         if not (per_h and learner.has_learning_started):  # the first counts include the wait for the compiler
             per_h = _reported_games_per_h(playing) or per_h
         unsaved = self._uncounted_games(game, total.games, playing)
         missing = signals.games_wanted - signals.new_games
         missing = max(1, missing - unsaved) if missing > 0 else missing
-        known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
+        known = game in inputs.settings.active_games
+        paused = game in inputs.settings.paused_games
         rate = SelfplayRate(per_h, inputs.games_spread.get(game))
-        active, played = inputs.running and not paused, signals.new_games + unsaved
+        active = inputs.running and not paused
+        played = signals.new_games + unsaved
         return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_learning_started else "bootstrap",
@@ -327,7 +336,8 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
     reign = learner.current_reign
     if reign is None:
         return None
-    rating, net = learner.rating(reign.sha256), learner.nets.get(reign.sha256)
+    rating = learner.rating(reign.sha256)
+    net = learner.nets.get(reign.sha256)
     gauntlet = _find_champion_gauntlet(state, learner.game, reign)
     on_ladder = learner.ladder_ratings.get(reign.sha256)
     old_elo_at_start = reign.elo if learner.is_elo_comparable(reign.search) else None
@@ -395,7 +405,8 @@ def sort_active_jobs(state: ClusterState) -> list[Job]:
 
 def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
     """The row of a job in a list."""
-    usage, gauge = None if work is None else work.usage, eta.job_progress_metrics(job)
+    usage = None if work is None else work.usage
+    gauge = eta.job_progress_metrics(job)
     left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
     return status_records.JobStatusRow(
         id=job.id,
@@ -475,7 +486,8 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
         if (service := services.get(daemon)) is not None:
-            age_s, state = service.progress_age_s, service.state.value
+            age_s = service.progress_age_s
+            state = service.state.value
             last = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
             row = status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
@@ -483,8 +495,10 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records
 
 
 def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:
-    member, resources = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
-    cores, addresses = 0 if member is None else member.cores, inputs.addresses
+    member = inputs.state.members.get(inputs.settings.node.node_id)
+    resources = inputs.resources
+    cores = 0 if member is None else member.cores
+    addresses = inputs.addresses
     if resources is None:
         return status_records.OwnMachineStatus(
             cores=cores,

@@ -91,7 +91,8 @@ class StatusCache:
         monotonic: Monotonic,
     ) -> None:
         """`on_outcome` is called with each new line for people."""
-        self._pipeline, self._node = pipeline, pipeline.node
+        self._pipeline = pipeline
+        self._node = pipeline.node
         self._network = network
         self._on_outcome = on_outcome
         self._monotonic = monotonic
@@ -125,7 +126,8 @@ class StatusCache:
         return self._known_nodes(self.health())
 
     def _known_nodes(self, own_health: Health) -> NodesSnapshot:
-        now, node = self._node.clock(), self._node.name
+        now = self._node.clock()
+        node = self._node.name
         heard = self._node.membership.nodes_snapshot(self.state, self._monotonic())
         degraded = {  # gossip carries only a short code, and only for services
             condition.node: f"degraded: {condition.message}"
@@ -216,15 +218,18 @@ class StatusCache:
         self._executor.shutdown(wait=False, cancel_futures=True)
 
     def _collect_inputs(self) -> StatusInputs:
-        pipeline, now = self._pipeline, self._node.clock()
+        pipeline = self._pipeline
+        now = self._node.clock()
         self._record_selfplay_rates(now)
         self._sampled = tuple(self._collect_own_conditions())
         self._forwarded = pick_top_conditions(self._node.member_conditions, status_records.CONDITIONS_MAX)
         active = self._node.conditions.refresh()
         services = tuple(self._node.service_statuses.values())
-        silent, known_nodes = self._node.silent_nodes, self._known_nodes(self._health(services))
+        silent = self._node.silent_nodes
+        known_nodes = self._known_nodes(self._health(services))
         self._unhealthy = describe_unhealthy_nodes(silent, known_nodes.unfit)
-        schemas, at = self._node.membership.schemas, self._monotonic()
+        schemas = self._node.membership.schemas
+        at = self._monotonic()
         lease_start = at - self._node.settings.jobs.lease_seconds
         return StatusInputs(
             state=self.state,

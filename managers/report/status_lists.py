@@ -99,7 +99,9 @@ class SlowdownCause(StateRecord):
 def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
     """The rows for those of a node's own conditions that have a released kind."""
     for condition in conditions:
-        text, game, advice = condition.message, condition.game, join_clauses(condition.detail, condition.remedy)
+        text = condition.message
+        game = condition.game
+        advice = join_clauses(condition.detail, condition.remedy)
         if condition.type is ConditionType.CHAMPION_NOT_INSTALLED:
             sha256 = condition.subject or None
             yield FindingRow(what=condition.reason.lower(), text=text, game=game, sha256=sha256, advice=advice)
@@ -138,7 +140,8 @@ def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterat
     """The rows for those conditions of a machine that have a released kind."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
-            text, button = condition.summary, _remedy_button(condition, node)
+            text = condition.summary
+            button = _remedy_button(condition, node)
             yield SlowdownCause(kind=kind, text=text, value=condition.value, since=condition.since, remedy=button)
 
 

@@ -5,7 +5,9 @@ from datetime import UTC, datetime
 
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 NAMES_MAX = 3  # that a sentence lists; the others are counted
-MINUTE_S, HOUR_S, DAY_S = 60.0, 3600.0, 86_400.0
+MINUTE_S = 60.0
+HOUR_S = 3600.0
+DAY_S = 86_400.0
 
 
 def spell_number(count: int) -> str:
@@ -56,12 +58,14 @@ def format_since(at: float, now: float) -> str:
 
 def format_eta_range(low_s: float, high_s: float) -> str:
     """When something is expected: `in 1 to 2 hours`."""
-    low, high = format_duration(low_s), format_duration(high_s)
+    low = format_duration(low_s)
+    high = format_duration(high_s)
     if low == high:
         return f"in {low}"
     if low_s < MINUTE_S:
         return f"within {high}"
-    (count, unit), other = low.split(), high.split()[1]
+    count, unit = low.split()
+    other = high.split()[1]
     return f"in {count if unit.rstrip('s') == other.rstrip('s') else low} to {high}"
 
 

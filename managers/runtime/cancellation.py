@@ -19,7 +19,8 @@ async def await_unless_impossible(
     """
     working = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()
-    end_s, pause_s = loop.time() + limit_s, PATIENCE_S
+    end_s = loop.time() + limit_s
+    pause_s = PATIENCE_S
     try:
         while True:
             left_s = end_s - loop.time()

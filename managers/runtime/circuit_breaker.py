@@ -123,7 +123,8 @@ class CircuitBreaker:
             raise InvalidArgumentError(
                 f"a target name can have at most {TARGET_CHARS_MAX} characters; got {target[:60]!r}..."
             )
-        now, record = self._clock(), self._records.get(target)
+        now = self._clock()
+        record = self._records.get(target)
         if record is None:
             self._evict_if_full()
             record = self._records[target] = _FailureRecord(0, "", now)
@@ -132,7 +133,8 @@ class CircuitBreaker:
             return
         record.failures, record.reason, record.failed_at = record.failures + 1, one_line(reason), now
         if circuit is CircuitState.HALF_OPEN or record.failures >= self._threshold:
-            record.retry_at, record.tried = now + self._reset_s, 0
+            record.retry_at = now + self._reset_s
+            record.tried = 0
 
     def forget(self, target: str) -> None:
         """Reset a target's circuit, because the target is no longer the one that failed."""

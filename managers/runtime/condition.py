@@ -229,7 +229,8 @@ class ConditionRegistry:
 
     def refresh(self) -> tuple[Condition, ...]:
         """Poll the sources, call the listeners with what changed, and return the active conditions."""
-        now, previous = self._clock(), self._active
+        now = self._clock()
+        previous = self._active
         current: dict[ConditionKey, Condition] = {}
         for condition in dedupe_conditions(condition for source in self._sources for condition in source()):
             since = previous.get(condition.key, condition).since
@@ -265,7 +266,9 @@ def dedupe_conditions(conditions: Iterable[Condition]) -> list[Condition]:
 
 def pick_top_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
     """At most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
-    ordered, seen, turns = sort_by_severity(conditions), Counter[ConditionType](), []
+    ordered = sort_by_severity(conditions)
+    seen = Counter[ConditionType]()
+    turns = []
     for index, condition in enumerate(ordered):
         seen[condition.type] += 1
         turns.append((seen[condition.type], index))

@@ -61,8 +61,12 @@ class Duty:
         is_blocked: Callable[[], bool],
         clock: Callable[[], float],
     ) -> None:
-        self.spec, self.game = spec, game
-        self._deadline_s, self._is_pending, self._is_blocked, self._clock = deadline_s, is_pending, is_blocked, clock
+        self.spec = spec
+        self.game = game
+        self._deadline_s = deadline_s
+        self._is_pending = is_pending
+        self._is_blocked = is_blocked
+        self._clock = clock
         self._state: DutyState = "idle"
         self._last_success_at: float | None = None
         self._waiting_s = 0.0
@@ -85,7 +89,8 @@ class Duty:
     def record_failure(self, error: str, remedy: str = "") -> None:
         """An attempt failed. `remedy` replaces the general one until the next success or failure."""
         self._failures += 1
-        self._error, self._remedy = error, remedy
+        self._error = error
+        self._remedy = remedy
 
     @contextmanager
     def track_attempt(self) -> Iterator[None]:
@@ -153,7 +158,9 @@ class Duty:
         )
 
     def _reset(self) -> None:
-        self._state, self._waiting_s, self._failures = "ok", 0.0, 0
+        self._state = "ok"
+        self._waiting_s = 0.0
+        self._failures = 0
         self._error = self._remedy = ""
 
 
@@ -162,7 +169,8 @@ class DutyRegistry:
 
     def __init__(self, conditions: ConditionRegistry, clock: Callable[[], float], node: str = "") -> None:
         """`clock` returns unix seconds; `node` is the name of this process in its cluster, if it has one."""
-        self._clock, self._node = clock, node
+        self._clock = clock
+        self._node = node
         self._duties: dict[tuple[str, str], Duty] = {}
         self._observers: list[Callable[[], None]] = []
         self._polled_at: float | None = None

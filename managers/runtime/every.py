@@ -39,7 +39,8 @@ async def every(
     """
     get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
     _validate_timing(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
-    time, origin = asyncio.get_running_loop().time, _tick_origin()
+    time = asyncio.get_running_loop().time
+    origin = _tick_origin()
     while True:
         if wake is not None:
             wake.clear()  # before the run, so that a wake during it leads to another run

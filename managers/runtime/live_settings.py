@@ -61,7 +61,8 @@ class LiveSettings:
         """A condition if the state has values that this release cannot use."""
         if not (unusable := self._refresh().unusable):
             return ()
-        node, (key, reason) = self.local.node.node_id, min(unusable.items())
+        node = self.local.node.node_id
+        key, reason = min(unusable.items())
         text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
         remedy = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
@@ -74,7 +75,8 @@ class LiveSettings:
         return cast("T", snapshot.derived[factory])
 
     def _refresh(self) -> _ResolvedSettings:
-        values, snapshot = None if self._source is None else _get_cluster_values(self._source.state), self._snapshot
+        values = None if self._source is None else _get_cluster_values(self._source.state)
+        snapshot = self._snapshot
         if values is not snapshot.values:
             self._snapshot = snapshot = _merge_settings(self.local, values, prefer_local=self._prefer_local)
         return snapshot

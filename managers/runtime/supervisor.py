@@ -202,7 +202,8 @@ class Supervisor:
 
     async def _wait_before_restart(self, unit: _ServiceRecord) -> bool:
         """Wait before the next attempt; False when there will be none."""
-        budget, now = unit.service.budget, self._now()
+        budget = unit.service.budget
+        now = self._now()
         unit.restarted_at = budget.recent_restarts(unit.restarted_at, now)
         restarts = len(unit.restarted_at)
         if not unit.service.once and restarts < budget.restarts_max:
@@ -273,7 +274,8 @@ class Supervisor:
             logger.exception("a supervisor observer failed while handling %s", status.name)
 
     def _status(self, unit: _ServiceRecord) -> ServiceStatus:
-        now, every_s = self._now(), unit.service.progress_s
+        now = self._now()
+        every_s = unit.service.progress_s
         quiet_s = now - (unit.began if unit.last_beat is None else unit.last_beat)
         return ServiceStatus(
             name=unit.service.name,

@@ -151,7 +151,8 @@ class MoveWorkerPool:
 
     async def _await_response(self, worker: _Worker, number: int) -> WorkerHttpResponse:
         loop = asyncio.get_running_loop()
-        response, watchdog = loop.create_future(), loop.call_later(HANG_S, self._abort_hung_worker, worker)
+        response = loop.create_future()
+        watchdog = loop.call_later(HANG_S, self._abort_hung_worker, worker)
         request = worker.pending[number] = _PendingRequest(response, watchdog)
         return await request.response
 

@@ -111,7 +111,8 @@ class PlayProcessClient:
     async def _run_process_until_idle(self) -> None:
         try:
             async with open_socket_process(self._command, {DEVICES_VAR: ""}, self._log, END_S) as (pid, reader, writer):
-                self.pid, self._writer = pid, writer
+                self.pid = pid
+                self._writer = writer
                 try:
                     writer.writelines(request.line for request in self._pending)
                     await self._dispatch_responses(reader)

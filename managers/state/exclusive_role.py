@@ -42,7 +42,8 @@ class ExclusiveRole:
 
     async def acquire(self) -> str:
         """Take the role, or renew its lease when that is due; returns why this node does not get it, "" if it does."""
-        lease, now = self.lease, self._clock()
+        lease = self.lease
+        now = self._clock()
         is_own = lease is not None and (lease.node, lease.session) == (self._node, self._session)
         if lease is not None and is_own and lease.until - now >= RENEW_BEFORE_S:
             return ""

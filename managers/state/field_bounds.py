@@ -125,5 +125,6 @@ def _describe_violation(value: object, key: str) -> str:
         return f" has more than {bound:,.0f} {'characters' if isinstance(value, str) else 'entries'}"
     if isinstance(value, str):
         return ""
-    inner, entries = f"{key}[]", value.values() if isinstance(value, Mapping) else value
+    inner = f"{key}[]"
+    entries = value.values() if isinstance(value, Mapping) else value
     return next((found for entry in entries if (found := _describe_violation(entry, inner))), "")

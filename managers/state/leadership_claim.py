@@ -29,14 +29,16 @@ class Leadership:
     @property
     def epoch(self) -> int | None:
         """The epoch of this node's leadership; None while it does not lead."""
-        term, role = self._consensus.leader_term, self._consensus.state.roles.get(LEADER)
+        term = self._consensus.leader_term
+        role = self._consensus.state.roles.get(LEADER)
         if term is None or role is None or (role.node, role.session, role.term) != (self._node, self._session, term):
             return None
         return role.seq
 
     def claim_or_renew_command(self, now: float) -> TakeRole | None:
         """The command to propose, if any: it claims the leadership after a won election, or renews the lease."""
-        term, role = self._consensus.leader_term, self._consensus.state.roles.get(LEADER)
+        term = self._consensus.leader_term
+        role = self._consensus.state.roles.get(LEADER)
         if term is None:
             return None
         if self.is_leader and role is not None and role.until - now > LEASE_S / 2:

@@ -118,7 +118,8 @@ async def _handle_unless_too_old(
     fence: OutdatedNodeFence, request: web.Request, handler: Handler
 ) -> web.StreamResponse:
     """Handle a member's request, unless its release is too old for the state schema."""
-    node, supported = request[SENDER], parse_schema_header(request.headers)
+    node = request[SENDER]
+    supported = parse_schema_header(request.headers)
     fence.record(node, supported)
 
     def check() -> None:
@@ -164,13 +165,15 @@ async def _authorize_request(
     """Check a request and store its principal in it, or raise RequestRefusedError."""
     route = _match_route(auth, request)
     is_read = not _is_write_request(request)
-    origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
+    origins = request.headers.getall("Origin", ())
+    sites = request.headers.getall("Sec-Fetch-Site", ())
     page = classify_page_origin(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
     if page is PageOriginKind.FOREIGN and not is_read:
         raise _refusal_error("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
     if is_read and request.can_read_body:
         raise _refusal_error("bad_body", 400, "a GET or HEAD request must not have a body")
-    request[PEER], request[PAGE] = peer, page
+    request[PEER] = peer
+    request[PAGE] = page
     grant = await _authenticate(auth, request, route, page)
     principal = _implicit_principal(auth, peer, page, is_read=is_read) if grant is None else grant.principal
     if principal not in route.principals:
@@ -229,7 +232,8 @@ async def _authenticate(
     auth: AuthDependencies, request: web.Request, route: Route, page: PageOriginKind
 ) -> AccessGrant | None:
     """What the request's credential allows; None without a credential, RequestRefusedError for a wrong one."""
-    envelopes, bearers = request.headers.getall(ENVELOPE_HEADER, ()), request.headers.getall("Authorization", ())
+    envelopes = request.headers.getall(ENVELOPE_HEADER, ())
+    bearers = request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
         raise _refusal_error("several_credentials", 400, "send only one credential")
     if envelopes:

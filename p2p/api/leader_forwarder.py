@@ -82,7 +82,8 @@ class LeaderForwarder:
     ) -> None:
         """With `tls`, the leader is called over https. `credentials` are the tokens of this node."""
         self._cluster = cluster or ClusterTokenVerifier()
-        self._local, self._node = local, local.name
+        self._local = local
+        self._node = local.name
         self._voters = voters
         self._http = HttpClient(tls)
         self._credentials = credentials
@@ -117,7 +118,8 @@ class LeaderForwarder:
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: ForwardedBodyRewriters) -> web.Response:
-        leader, problem = self._voters.leader, self._local.consensus.write_problem
+        leader = self._voters.leader
+        problem = self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
             raise _no_leader_error("the cluster has no known leader right now", problem)
         if FORWARDED_BY in request.headers:

@@ -31,7 +31,8 @@ def describe_setting_sources(
     """The source of each setting, by key. A value that this node was started with keeps its flag, variable or file."""
     if cluster is None:
         return local_sources
-    sources, explicit = dict(local_sources), explicitly_set_values(local)
+    sources = dict(local_sources)
+    explicit = explicitly_set_values(local)
     for key, value in cluster_values(effective).items():
         origin = cluster.origins.get(key)
         if origin is None or cluster.values[key] != value:  # this release cannot use the cluster's value
@@ -51,9 +52,13 @@ class NodeFacade:
         self.local = local = pipeline.node  # its current view of machines and jobs; writes commands to the state
         self.board = status_cache  # its status and health
         self._local_sources = provenance
-        self.folder, self.clock = local.folder, local.clock
-        self.journal, self.registry = pipeline.journal, local.installer.registry
-        self.intake, self.promotion, self.rollback = pipeline.intake, pipeline.promotion, pipeline.rollback
+        self.folder = local.folder
+        self.clock = local.clock
+        self.journal = pipeline.journal
+        self.registry = local.installer.registry
+        self.intake = pipeline.intake
+        self.promotion = pipeline.promotion
+        self.rollback = pipeline.rollback
 
     @property
     def settings(self) -> Settings:

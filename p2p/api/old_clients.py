@@ -89,7 +89,8 @@ STRICT_RESPONSES = {  # of the responses that 0.1 parses strictly, by method, ro
 @web.middleware
 async def strip_new_fields_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
     """The middleware; it goes inside `auth_middleware`."""
-    response, resource = await handler(request), request.match_info.route.resource
+    response = await handler(request)
+    resource = request.match_info.route.resource
     record = None if resource is None else STRICT_RESPONSES.get((request.method, resource.canonical, response.status))
     if record is None or not isinstance(response, web.Response) or not _is_release_0_1_client(request):
         return response

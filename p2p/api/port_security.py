@@ -78,7 +78,8 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
 
     ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
     """
-    credentials, reloader = Credentials(), SecretReloader()
+    credentials = Credentials()
+    reloader = SecretReloader()
     token_files = [path for path in (node.admin_token_file, node.cluster_token_file) if path is not None]
     reloader.watch_files("token file", token_files, lambda: credentials.replace(load_credentials(node, environment)))
     if credentials.admin is None and not is_loopback_host(node.host):
@@ -97,7 +98,8 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
     hosts = list_allowed_hosts(node)
     if node.tls_cert is not None and node.tls_key is not None:
         files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key), hosts=hosts)
-        tls, trust = files.server, files.client
+        tls = files.server
+        trust = files.client
     elif load_pins(node.data_dir) is not None:
         trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
     if trust is not None:

@@ -121,7 +121,8 @@ class NodeMetricsCollector:
         then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
         meaning = "Elo of the champion when it was promoted."
         yield labeled_gauge("production_model_baseline_elo", meaning, "model_id", then)
-        meaning, labels = "Unix time at which the champion was promoted.", ("model_id", "version", "how")
+        meaning = "Unix time at which the champion was promoted."
+        labels = ("model_id", "version", "how")
         since = GaugeMetricFamily("ringrift_production_model_since_seconds", meaning, labels=labels)
         for game, champion in champions:
             since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
@@ -143,7 +144,8 @@ class NodeMetricsCollector:
         yield scalar_gauge("work_queue_pending", "Jobs that are waiting for a node.", waiting)
 
     def _collect_member_metrics(self) -> Iterator[Metric]:
-        status, idle = self._status, unschedulable_nodes(self._status)
+        status = self._status
+        idle = unschedulable_nodes(self._status)
         members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
         silent = ((it.node, it.node not in alive and not it.draining) for it in members)
@@ -167,7 +169,8 @@ class NodeMetricsCollector:
             yield labeled_gauge("gpu_waste_ratio", meaning, "cause", wasted)
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
-        status, host = self._status, self._status.node_id
+        status = self._status
+        host = self._status.node_id
         info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
         info.add_metric([host, status.versions.ringrift], 1)
         yield info

@@ -54,7 +54,8 @@ def build_node_app(
     handlers: Handlers, auth: AuthDependencies, metrics: RequestMetrics, *, aliased: bool = False
 ) -> web.Application:
     """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
-    count_requests, check_auth = request_count_middleware(metrics), auth_middleware(auth)
+    count_requests = request_count_middleware(metrics)
+    check_auth = auth_middleware(auth)
     middlewares = [count_requests, error_middleware, check_auth, strip_new_fields_middleware]
     app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
     routes = [route for route in ROUTES if route.aliased] if aliased else ROUTES

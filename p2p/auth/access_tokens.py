@@ -110,7 +110,8 @@ class ClusterTokenVerifier:
         if quick not in self._digests:
             async with self._hash_lock:
                 slow = await asyncio.to_thread(hashlib.scrypt, text.encode(), salt=salt, **SCRYPT)
-            digest, current = slow.hex(), self._cluster_state.admin_token
+            digest = slow.hex()
+            current = self._cluster_state.admin_token
             is_own = self._credentials.admin is not None and self._credentials.admin.matches(text)
             if not is_own and (current is None or current.digest != digest):
                 return digest  # wrong tokens are not remembered

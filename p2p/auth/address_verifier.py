@@ -97,7 +97,8 @@ class AddressVerifier:
             entry.proof_task = None
         if is_verified:
             self._get_retry_budget(member.node).left += cost
-            entry.session, entry.failures = member.session, 0
+            entry.session = member.session
+            entry.failures = 0
         else:
             entry.failures += 1
             pause_s = backoff_s(PAUSE_S, entry.failures - 1, PEER_PAUSE_S if is_peer else self._backoff_max_s())
@@ -129,7 +130,8 @@ class AddressVerifier:
         """The budget of a node; it regains one try per longest pause."""
         now = self._monotonic()
         tries = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
-        tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._backoff_max_s()), now
+        tries.left = min(TRIES_MAX, tries.left + (now - tries.at) / self._backoff_max_s())
+        tries.at = now
         while len(self._tries) > ADDRESSES_MAX:
             self._tries.popitem(last=False)
         return tries

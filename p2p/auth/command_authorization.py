@@ -63,7 +63,8 @@ def _check_guest_game_count(
     member = state.members.get(payload.node)
     if not may_count or member is None:
         return _forbidden_refusal(f"{payload.node} is not allowed to count its own games")
-    known, count = state.learner(payload.game).data.get(payload.node, SelfplayCount()), payload.count
+    known = state.learner(payload.game).data.get(payload.node, SelfplayCount())
+    count = payload.count
     elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
     growth = max(count.rows - known.rows, count.games - known.games)
     if count.newest_at > now + 2 * CLOCK_SKEW_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:

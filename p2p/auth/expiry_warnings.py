@@ -32,15 +32,21 @@ def format_utc_time(at: float) -> str:
 def check_certificate_expiry(chain: Sequence[CertificateValidity], now: float, node: str = "") -> Iterator[Condition]:
     """A condition for each certificate that is not valid now, or expires within NOTICE_S."""
     for certificate in chain:
-        kind, severity, remedy = ConditionType.CERTIFICATE_INVALID, Severity.CRITICAL, RENEW
+        kind = ConditionType.CERTIFICATE_INVALID
+        severity = Severity.CRITICAL
+        remedy = RENEW
         if now >= certificate.not_after:
-            reason, text = "Expired", f"expired on {format_utc_time(certificate.not_after)}"
+            reason = "Expired"
+            text = f"expired on {format_utc_time(certificate.not_after)}"
         elif now < certificate.not_before:
-            reason, text = "NotYetValid", f"is not valid before {format_utc_time(certificate.not_before)}"
+            reason = "NotYetValid"
+            text = f"is not valid before {format_utc_time(certificate.not_before)}"
             remedy = "check this machine's clock, or use a certificate that is valid now"
         elif certificate.not_after - now <= NOTICE_S:
-            kind, severity = ConditionType.CERTIFICATE_EXPIRING, Severity.WARNING
-            reason, text = "ExpiresSoon", f"expires on {format_utc_time(certificate.not_after)}"
+            kind = ConditionType.CERTIFICATE_EXPIRING
+            severity = Severity.WARNING
+            reason = "ExpiresSoon"
+            text = f"expires on {format_utc_time(certificate.not_after)}"
         else:
             continue
         yield Condition(

@@ -84,7 +84,8 @@ class SecretReloader:
 
     async def _poll_loop(self, _beat: Beat) -> None:
         async def poll() -> None:
-            force, self._is_requested = self._is_requested, False
+            force = self._is_requested
+            self._is_requested = False
             await asyncio.to_thread(self.reload_changed, force=force)
 
         # A timeout would leave one more blocked thread behind each time; `failure_conditions` reports a hang instead.
@@ -94,7 +95,8 @@ class SecretReloader:
         """Reload what has changed, and retry what has failed. Reads the disk."""
         self._poll_started_s = min(self._poll_started_s, self._monotonic())
         for watch in self._watches:
-            previous, watch.polled = watch.polled, [_read_file_stamp(path) for path in watch.paths]
+            previous = watch.polled
+            watch.polled = [_read_file_stamp(path) for path in watch.paths]
             if force or previous == watch.polled != watch.loaded:
                 self._reload(watch)
         self._poll_started_s = math.inf
@@ -107,7 +109,8 @@ class SecretReloader:
                 logger.warning("cannot reload the %s, so the previous one still applies: %s", watch.subject, error)
             watch.loaded, watch.error = None, str(error)
             return
-        watch.loaded, watch.error = watch.polled, ""
+        watch.loaded = watch.polled
+        watch.error = ""
         for listener in self.listeners:
             listener()
         logger.info("reloaded the %s", watch.subject)

@@ -98,7 +98,8 @@ class Credentials:
     def replace(self, renewed: "Credentials") -> None:
         """Accept and present the tokens of `renewed` from now on."""
         self._accepted = renewed._accepted  # noqa: SLF001 - of the same class
-        self.admin, self.cluster = renewed.admin, renewed.cluster
+        self.admin = renewed.admin
+        self.cluster = renewed.cluster
         self.conflicts = renewed.conflicts
 
     def authenticate(self, text: str) -> Principal | None:

@@ -104,7 +104,8 @@ def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterato
             except ShardError as error:  # ranked last; the backup reports the damage if it includes the shard
                 if is_read_error(error):
                     raise
-                rank, parts = (0.0, status.st_mtime_ns, shard.name), []
+                rank = (0.0, status.st_mtime_ns, shard.name)
+                parts = []
             else:
                 parts = [part.stem for part in manifest.parts]
                 rank = (manifest.header.created_at.timestamp(), len(parts), shard.name)

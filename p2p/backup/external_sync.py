@@ -52,7 +52,8 @@ class BackupScheduler:
         self, data_dir: Path, target: Path, hours: float, role: ExclusiveRole, clock: Clock, duties: DutyRegistry
     ) -> None:
         """`hours` lie between two backups. The holder of `role` writes, since several nodes may share the folder."""
-        self._folder, self._target = NodeFolder(data_dir), target
+        self._folder = NodeFolder(data_dir)
+        self._target = target
         self._interval_s = HOUR_S * hours
         self._role = role
         self._clock = clock
@@ -117,7 +118,8 @@ class BackupScheduler:
 
     def _inspect_drive(self) -> tuple[str, float | None]:
         """Why the folder is not available, or ""; and when its backup was written, if it has one."""
-        is_present, unmounted = exists(self._target), describe_unmounted_drive(self._folder, self._target)
+        is_present = exists(self._target)
+        unmounted = describe_unmounted_drive(self._folder, self._target)
         self._is_drive_known |= is_present or bool(unmounted)
         if not is_present:
             return f"{self._target} does not exist", None
@@ -150,7 +152,8 @@ class BackupScheduler:
             *COMMAND, self._folder.root, self._target,
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
-        lines, silent_beats = deque[str](maxlen=LINES_MAX), 0
+        lines = deque[str](maxlen=LINES_MAX)
+        silent_beats = 0
 
         async def read_output() -> int:
             nonlocal silent_beats

@@ -133,7 +133,8 @@ def _merge_node_data_counts(learner: Learner, cluster_id: str, withdrawn: Collec
 
 def _drop_superseded_shards(files: list[DataFile]) -> list[DataFile]:
     """Leave out the shards whose games are all in a merged one: a backup collects both."""
-    shards, redundant = {file.path for file in files if file.kind == "shard"}, set[Path]()
+    shards = {file.path for file in files if file.kind == "shard"}
+    redundant = set[Path]()
     for shard in shards:
         if parts := shards.intersection(shard.with_stem(part.stem) for part in read_manifest(shard).parts):
             with suppress(ShardError):  # its parts are restored, too

@@ -83,7 +83,8 @@ def read_verified_contents(backup: Path) -> BackupContents:
     if header is None:
         raise RingriftError(f"{backup} does not contain a backup: it has no {HEADER}")
     # In the reverse order of writing, so that a backup that is being updated does not seem damaged.
-    snapshot, problems = read_bounded(backup / STATE, FILE_BYTES_MAX), list[str]()
+    snapshot = read_bounded(backup / STATE, FILE_BYTES_MAX)
+    problems = list[str]()
     try:
         inventory = read_inventory(backup)
     except StorageError as error:
@@ -95,7 +96,8 @@ def read_verified_contents(backup: Path) -> BackupContents:
         state = StateMachine().load(snapshot)
     except StorageError as error:
         raise StorageError(f"{backup / STATE}: {error}") from error
-    folder, intact = NodeFolder(_find_files_root(backup)), list[DataFile]()
+    folder = NodeFolder(_find_files_root(backup))
+    intact = list[DataFile]()
     expected = dict(inventory.files) if inventory else {}
     for file in list_files(folder):
         if damage := file.find_damage(expected.pop(file.name, "")):

@@ -151,7 +151,8 @@ class _BackupWriter:
 
     def add_file(self, file: DataFile) -> None:
         """Copy a file and read it back, unless the backup has it or the node has deleted it."""
-        name, copy = file.name, file.rebase_to_root(self._target)
+        name = file.name
+        copy = file.rebase_to_root(self._target)
         if name in self._present or name in self._copied or not (sizes := file.read_sizes()):
             return
         if name in self._checksums and copy.read_sizes() == sizes:

@@ -157,7 +157,9 @@ class BandwidthCoordinatedRsync:
             raise InvalidArgumentError(
                 "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
             )
-        started, duration_s, outcome = None, 0.0, None
+        started = None
+        duration_s = 0.0
+        outcome = None
         while outcome is None:  # a limited transfer whose allocation has expired queues again
             async with self._manager.allocate(host, priority) as allocation:
                 started = started or time.monotonic()

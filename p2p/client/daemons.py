@@ -75,7 +75,8 @@ class DaemonManager:
 
     def get_daemon_status(self, daemon: str) -> DaemonRow:
         """The status of a daemon; InvalidArgumentError for an unknown one."""
-        name, found = _resolve_daemon_alias(daemon), self.get_all_daemon_status()
+        name = _resolve_daemon_alias(daemon)
+        found = self.get_all_daemon_status()
         if name not in found:
             _raise_if_daemon_unsupported(name)
             raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")

@@ -71,13 +71,18 @@ def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[SseMessage]:
     RingriftError for a message that is too long to be an event.
     """
     data: list[str] = []
-    size, cursor, kind = 0, None, "message"
+    size = 0
+    cursor = None
+    kind = "message"
     for line in lines:
         text = line.decode("utf-8", "replace").rstrip("\r\n")
         if not text:
             if data or cursor is not None:
                 yield SseMessage("\n".join(data), cursor, kind)
-            data, size, cursor, kind = [], 0, None, "message"
+            data = []
+            size = 0
+            cursor = None
+            kind = "message"
             continue
         field, _, value = text.partition(":")
         value = value.removeprefix(" ")
@@ -147,13 +152,15 @@ class EventFollower:
 
     def _read_with_reconnect(self) -> None:
         """Read one stream after another, in the reader's thread; each starts where the one before ended."""
-        wait_s, is_logged = FIRST_WAIT_S, False
+        wait_s = FIRST_WAIT_S
+        is_logged = False
         while not self._closed.is_set():
             try:
                 with self._http.stream_sse_lines(STREAM, {"since": self._cursor}, self._cursor) as lines:
                     for message in parse_sse_messages(lines):
                         self._handle_message(message)
-                        wait_s, is_logged = FIRST_WAIT_S, False
+                        wait_s = FIRST_WAIT_S
+                        is_logged = False
                         if self._closed.is_set():
                             return
             except RingriftError as error:

@@ -42,7 +42,9 @@ class NetClient:
     def __init__(
         self, http: NodeHttp | None, data_dir: Path = Path(), show_progress: Callable[[str], None] = lambda _: None
     ) -> None:
-        self._http, self._data_dir, self._show_progress = http, data_dir, show_progress
+        self._http = http
+        self._data_dir = data_dir
+        self._show_progress = show_progress
 
     def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
         """Add a local file to the cluster; by default it is named after the file."""

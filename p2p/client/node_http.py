@@ -91,7 +91,8 @@ class NodeHttp:
     def request(self, method: str, path: str, body: RequestBody = None, *, ok_statuses: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
         with self._open_response(method, path, self.timeout_s, body) as response:
-            status, content = response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
+            status = response.status
+            content = read_response_body(response, self.url, self.timeout_s, self.monotonic)
         if status not in ok_statuses and not 200 <= status < 300:
             raise self._error_from_response(status, content)
         if not is_json_object(content):
@@ -123,7 +124,8 @@ class NodeHttp:
     ) -> Iterator[HTTPResponse]:
         """Send a request; NodeUnreachable if the connection fails, also while the response is read in the block."""
         auth = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
-        parts, headers = urlsplit(self.url), {**auth, **(headers or {})}
+        parts = urlsplit(self.url)
+        headers = {**auth, **(headers or {})}
         kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
         try:
             connection = kind(parts.netloc, timeout=timeout_s)

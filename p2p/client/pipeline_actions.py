@@ -63,7 +63,8 @@ async def trigger_npz_export(
     Games of the last few seconds, which the cluster has not counted yet, may be missing.
     """
     del iteration
-    started, http = monotonic(), replace(node_http(), timeout_s=EXPORT_S)
+    started = monotonic()
+    http = replace(node_http(), timeout_s=EXPORT_S)
     body = {"board_type": board_type, "num_players": num_players}
     export = await asyncio.to_thread(http.post, "/admin/export", ExportResponse, body)
     return ActionResult(not export.problems, monotonic() - started, "; ".join(export.problems) or None, export)
@@ -101,7 +102,8 @@ async def trigger_evaluation(
     Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
     """
     del iteration
-    started, node = monotonic(), get_in_process_node()
+    started = monotonic()
+    node = get_in_process_node()
     args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
     args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
     args += [] if node is None else ["--data-dir", str(node.folder)]

@@ -82,12 +82,14 @@ class PromotionClient:
         Waits also while a new leader is elected or the node is silent for a while. A leader that does not know the
         request gets it again, which does no harm: a gauntlet that was begun is continued.
         """
-        ticket, failures = await self._submit_promotion(request), 0
+        ticket = await self._submit_promotion(request)
+        failures = 0
         show_message(f"the running loop is handling this (request {ticket.number})")
         while ticket.progress is not TicketStatus.DONE:
             await asyncio.sleep(POLL_S)
             try:
-                ticket, failures = await self._refresh_ticket(ticket) or await self._submit_promotion(request), 0
+                ticket = await self._refresh_ticket(ticket) or await self._submit_promotion(request)
+                failures = 0
             except NodeNotRunningError:
                 raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
             except (NodeUnreachable, NodeRefusal, RequestError) as error:

@@ -135,7 +135,8 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     @property
     def write_problem(self) -> str:
         """Why the state cannot be written to; "" when it can. For the event loop's thread only."""
-        now, reports = asyncio.get_running_loop().time(), self._reports
+        now = asyncio.get_running_loop().time()
+        reports = self._reports
         if reports is None:
             return f"the raft process {self._ended or 'has not been started yet'}"
         if now - reports.at_s > SILENT_S:
@@ -233,7 +234,8 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
 
     async def _supervise_process(self, started: asyncio.Future[None]) -> None:
         loop = asyncio.get_running_loop()
-        first_s, pause_s = loop.time(), RESTART_MIN_S
+        first_s = loop.time()
+        pause_s = RESTART_MIN_S
         while not self._closing.is_set():
             started_s = loop.time()
             self._ended, is_temporary = await self._run_process()
@@ -277,7 +279,8 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         return self._ended, reports.failed is not None and reports.failed.passing
 
     async def _send_configuration(self, child: RaftChildProcess) -> None:
-        it, founded = self._voter, self._base is not None
+        it = self._voter
+        founded = self._base is not None
         paths = str(it.key_path.absolute()), str(it.store.absolute())
         child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:

@@ -50,7 +50,8 @@ def check_disk(facts: probed.DiskFacts) -> Condition:
     """Whether the data folder can be written to, quickly, with space for jobs."""
     if facts.write_trouble:
         return fail("disk", facts.write_trouble, "make the folder writable, or choose another --data-dir")
-    free, floor = facts.free_bytes, facts.floor_bytes
+    free = facts.free_bytes
+    floor = facts.floor_bytes
     text = f"{facts.folder}: {free / GB:.1f} GB free"
     if free < floor:
         return fail("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space")

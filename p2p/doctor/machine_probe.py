@@ -45,8 +45,10 @@ F = TypeVar("F", bound=FactModel)
 def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_counter) -> DiskFacts:
     """Examine the disk of a folder, or of its nearest existing parent; tests a small write if the folder exists."""
     existing = next(it for it in (folder, *folder.parents) if it.exists())
-    usage, counted = shutil.disk_usage(existing), os.statvfs(existing)
-    problem, sync_ms = "", None
+    usage = shutil.disk_usage(existing)
+    counted = os.statvfs(existing)
+    problem = ""
+    sync_ms = None
     if existing == folder:
         try:
             sync_ms = measure_fsync_ms(folder, clock)
@@ -114,7 +116,8 @@ def is_clock_synchronised() -> bool | None:
 def probe_gpus(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
     """Query the GPUs of the NVIDIA driver, if there is one; `folder` is that of the node, which knows earlier ones."""
     probe = probe or create_gpu_probe()
-    seen, before = probe.look(), read_gpu_inventory(NodeFolder(folder).known_gpus)
+    seen = probe.look()
+    before = read_gpu_inventory(NodeFolder(folder).known_gpus)
     gone = update_known_gpus(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
     cause = seen.trouble or describe_missing_gpus([it for it in gone if it.missing_since is not None])
     return _query_nvidia_smi(command).model_copy(update={"cause": cause})

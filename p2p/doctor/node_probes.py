@@ -202,7 +202,9 @@ def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapp
 
 def probe_host_and_tls(settings: Settings) -> ListenHostAndTlsFacts:
     """The address that the node would listen on, and whether its certificate can be used."""
-    host, cert, key = settings.node.host, settings.node.tls_cert, settings.node.tls_key
+    host = settings.node.host
+    cert = settings.node.tls_cert
+    key = settings.node.tls_key
     if cert is None or key is None:
         return ListenHostAndTlsFacts(host=host)
     try:

@@ -67,7 +67,8 @@ class FileExchangeContext:
     def live_nodes(self) -> LiveNodes:
         """Return this node and all members that are alive."""
         node = self.node
-        members, silent = node.state.members, node.silent_nodes
+        members = node.state.members
+        silent = node.silent_nodes
         others = (it.node for it in members.values() if it.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
@@ -100,7 +101,8 @@ class FileExchangeContext:
         if await self._try_fetch_from_leader(game, sha256):
             return
         strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
-        state, others = self.node.state, self.live_peers()
+        state = self.node.state
+        others = self.live_peers()
         producer = holder or node_that_trained_net(state, game, sha256)
         likely = [producer, current_leader(state), *self.peers.holders(sha256)]
         is_rented = state.is_rented(likely[0] or self.node.name)

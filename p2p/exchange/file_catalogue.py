@@ -98,7 +98,8 @@ class FileCatalogue:
             if self._scan_folders() or shards is not self._listed_shards:
                 listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
                 before = self._contents
-                self._contents, self._listed_shards = _build_snapshot(self._folders, listed), shards
+                self._contents = _build_snapshot(self._folders, listed)
+                self._listed_shards = shards
                 self.changes.add(before.root, before.refs, self._contents.refs)
             return self._contents
 
@@ -191,11 +192,13 @@ class FileCatalogue:
 
     def _compute_ref(self, kind: FileKind, game: str, path: Path, chunk_bytes: int) -> FileRef | None:
         """Return the reference of a file; None when it is missing, or its digest does not begin with its name."""
-        stamp, known = file_stamp(path), self._verified.pop(path.stem, None)
+        stamp = file_stamp(path)
+        known = self._verified.pop(path.stem, None)
         if stamp is None or not 0 < stamp[0] <= SIZE_MAX:
             return None
         if known is not None and (known.size_bytes, known.chunk_bytes) == (stamp[0], chunk_bytes):
-            blob, chunks = BlobRef(path.stem, stamp[0], known.digest), known.chunks
+            blob = BlobRef(path.stem, stamp[0], known.digest)
+            chunks = known.chunks
         else:
             try:
                 blob, chunks = hash_file_chunks(path, chunk_bytes)

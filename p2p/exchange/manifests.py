@@ -139,7 +139,9 @@ class ManifestChangeLog:
 
     def delta_since(self, root: str) -> ManifestDelta | None:
         """Everything that has changed since a list had this root; None if that is forgotten, or too much for a page."""
-        changes, new, gone = list(self._changes), dict[str, FileRef](), set[str]()
+        changes = list(self._changes)
+        new = dict[str, FileRef]()
+        gone = set[str]()
         first = next((i for i in reversed(range(len(changes))) if changes[i].before == root), None)
         if first is None:
             return None

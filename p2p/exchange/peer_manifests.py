@@ -147,7 +147,8 @@ class PeerManifestCache:
 
     async def refresh(self, nodes: Collection[str] | None = None) -> None:
         """Poll some nodes for changes, by default all others; the manifest of one that is silent is kept."""
-        others, before = frozenset(self._others()), self._manifests.copy()
+        others = frozenset(self._others())
+        before = self._manifests.copy()
         for silent in self._manifests.keys() - others:
             last = self._manifests.pop(silent)
             if silent in self._neighbours:  # only of these it is known where the copies are
@@ -224,13 +225,15 @@ class PeerManifestCache:
             self._backoff[node] = left - 1
             return
         known = self._manifests.get(node, PeerManifest())
-        digest, skipped = self._digest_of(node), self._skipped.get(node, 0)
+        digest = self._digest_of(node)
+        skipped = self._skipped.get(node, 0)
         is_known = known.root and digest and self._digests.get(node) == digest
         is_complete = self._champions().items() <= known.champions.items()  # else it says how far its downloads are
         if is_known and is_complete and skipped < TRUSTED_PASSES:
             self._skipped[node] = skipped + 1
             return
-        self._skipped[node], self._digests[node] = 0, digest
+        self._skipped[node] = 0
+        self._digests[node] = digest
         async with self._slots:
             try:
                 async with asyncio.timeout(self._limits_for_node(node).list_s):
@@ -273,8 +276,10 @@ class PeerManifestCache:
     async def _fetch_full_manifest(self, node: str) -> PeerManifest:
         """The whole list, page by page, and then what has changed since its first page."""
         refs: dict[str, FileRef] = {}
-        cursor, page = "", await self._fetch_page(node, "/manifest")
-        root, limit = page.root, self._file_limit_for_node(node)
+        cursor = ""
+        page = await self._fetch_page(node, "/manifest")
+        root = page.root
+        limit = self._file_limit_for_node(node)
         for _ in range(limit // PAGE_MAX + 1):
             refs |= {ref.sha256: ref for ref in page.refs}
             if page.next is None or page.next == cursor:

@@ -96,7 +96,8 @@ class ShardReaderProcess:
         return process
 
     async def _kill_process(self) -> None:
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is not None:
             with suppress(ProcessLookupError):
                 process.kill()

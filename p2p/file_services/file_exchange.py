@@ -90,7 +90,8 @@ class PeerFileExchange(FileExchangeContext):
         """The champions that are not installed here yet, by digest."""
         if not should_install_champions(self.node.state, self.node.name):
             return {}
-        installed, champions = self.node.installer.installed, champion_digests(self.node.state)
+        installed = self.node.installer.installed
+        champions = champion_digests(self.node.state)
         awaited = (sha256 for game, sha256 in champions.items() if installed.get(game) != sha256)
         return {sha256: self.models.download_progress(sha256) for sha256 in awaited}
 

@@ -49,8 +49,10 @@ class JobInputFetcher:
     """Implements JobInputs with the exchange."""
 
     def __init__(self, files: FileExchangeContext, runs: RunRestorer, guest_shards: GuestShardSource) -> None:
-        self._files, self._node = files, files.node
-        self._runs, self._guest_shards = runs, guest_shards
+        self._files = files
+        self._node = files.node
+        self._runs = runs
+        self._guest_shards = guest_shards
 
     async def fetch(self, job: Job) -> None:
         """Fetch the inputs that are not here; LaunchError says what cannot be fetched, and from whom."""
@@ -193,12 +195,14 @@ class JobInputFetcher:
 
     async def _fetch_shards(self, game: str, wanted: Iterable[str], locations: Holders) -> list[str]:
         """Fetch shards by their digests; return what was wrong with those that do not come."""
-        slots, failures = asyncio.Semaphore(AT_ONCE), list[str]()
+        slots = asyncio.Semaphore(AT_ONCE)
+        failures = list[str]()
         by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
             found = locations.get(sha256, [])
-            holders, ref = holder_names(found), found[0][1] if found else None
+            holders = holder_names(found)
+            ref = found[0][1] if found else None
             async with by_holder[holders[0] if holders else ""], slots:
                 try:
                     if ref is not None and self._files.policy.is_audited_guest(holders[0]):

@@ -151,7 +151,8 @@ class LogShipper:
 
     async def _send_tail(self, holder: str, job: str, upload: LogTailUpload) -> bool:
         """Give a tail to a holder; False if another try may succeed."""
-        local, member = self._local, self._local.state.members.get(holder)
+        local = self._local
+        member = self._local.state.members.get(holder)
         if member is None or self._outdated.get(holder) == member.session:
             return True
         try:
@@ -171,14 +172,16 @@ class LogShipper:
         return True
 
     async def _read_redacted_tail(self, job: Job, process: str, failure: str | None) -> LogTailUpload:
-        folder, secrets = self._local.folder.job_logs, tuple(self._secrets())
+        folder = self._local.folder.job_logs
+        secrets = tuple(self._secrets())
 
         def read() -> LogTailUpload:
             try:
                 page = read_log_tail(folder / f"{process}.log", RUNNING_BYTES if failure is None else FAILED_BYTES)
                 lines, end = ((), 0) if page is None else (page.lines[-LINES_MAX:], page.next)
             except StorageError as error:
-                lines, end = (f"[{error}]",), 1
+                lines = (f"[{error}]",)
+                end = 1
             reason = None if failure is None else redact_text(failure, secrets)
             upload = LogTailUpload(fence=job.fence, lines=redact_lines(lines, secrets), end=end, failure=reason)
             while len(upload.model_dump_json().encode()) > UPLOAD_BYTES_MAX:  # binary output grows when it is decoded

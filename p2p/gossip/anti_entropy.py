@@ -13,7 +13,9 @@ class AntiEntropy:
     """Compares one node's members with those of its neighbours."""
 
     def __init__(self, links: GossipLinks) -> None:
-        self._links, self._view, self._timers = links, links.view, links.timers
+        self._links = links
+        self._view = links.view
+        self._timers = links.timers
 
     def handle_digest(self, peer: str, link: GossipLink, digest: int) -> None:
         """Send the summary to a neighbour whose digest differs, at most once per `sync_interval_s`."""

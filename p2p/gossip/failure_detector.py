@@ -35,8 +35,11 @@ class Prober:
     """
 
     def __init__(self, links: GossipLinks, suspect: Callable[[str, list[str]], None]) -> None:
-        self._links, self._suspect = links, suspect
-        self._view, self._timers, self._rng = links.view, links.timers, links.rng
+        self._links = links
+        self._suspect = suspect
+        self._view = links.view
+        self._timers = links.timers
+        self._rng = links.rng
         self._probes: dict[int, PendingProbe] = {}
         self._own: set[str] = set()  # targets of this node's own probes
         self._number = 0  # of the latest probe; 0 is the first ping of a connection
@@ -175,7 +178,9 @@ class IsolationDetector:
     """Decides whether this node is isolated, and whether it may declare members dead."""
 
     def __init__(self, links: GossipLinks) -> None:
-        self._links, self._view, self._timers = links, links.view, links.timers
+        self._links = links
+        self._view = links.view
+        self._timers = links.timers
         self._deaths: deque[float] = deque()  # when members died; only the latest matter
         self._since: float | None = None
         self._grace_until = 0.0
@@ -189,7 +194,9 @@ class IsolationDetector:
 
     def update_status(self) -> bool:
         """Decide again whether this node is isolated; return whether that has changed."""
-        now, present, near = self._timers.now, len(self._view.rings), self._links.neighbours
+        now = self._timers.now
+        present = len(self._view.rings)
+        near = self._links.neighbours
         suspicion_s = self._links.profile.suspicion_timeout_s(present)
         while self._deaths and self._deaths[0] < now - suspicion_s:
             self._deaths.popleft()

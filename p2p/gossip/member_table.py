@@ -112,7 +112,8 @@ class MemberTable:
 
     def _toggle_in_digest(self, member: MemberState) -> None:
         """Add a member to the digests, or take it out again: both are the same operation."""
-        node, (epoch, incarnation) = member.record.node, member.record.identity
+        node = member.record.node
+        epoch, incarnation = member.record.identity
         content = f"{epoch} {incarnation} {member.status is MemberStatus.DEAD} {node}".encode()
         hashed = int.from_bytes(blake2b(content, digest_size=BUCKET_BYTES).digest())
         self.digest ^= hashed

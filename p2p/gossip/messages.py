@@ -99,7 +99,9 @@ class MemberVersionsInRange(NamedTuple):
 
 Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | MemberVersionsInRange
 CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode_frame`
-UPDATES, SUMMARY, VERSIONS = 4, 5, 6
+UPDATES = 4
+SUMMARY = 5
+VERSIONS = 6
 SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
 
 
@@ -123,7 +125,8 @@ def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
 
 def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> Iterator[bytes]:
     """Encode `MemberVersionsInRange`s in frames that together cover the range; `versions` are in first-ring order."""
-    start, sent = low, 0
+    start = low
+    sent = 0
     for items in _split_into_frames(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
         sent += len(items)
         end = first_ring_position(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
@@ -139,7 +142,8 @@ def _split_into_frames(packed: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
     for item in packed:
         if items and size + len(item) > FRAME_BYTES_MAX:
             yield items
-            items, size = [], HEADER_BYTES
+            items = []
+            size = HEADER_BYTES
         items.append(item)
         size += len(item)
     if items:

@@ -42,7 +42,8 @@ class GossipLink:
         """Add the time of a round trip to the mean and the deviation, as TCP does (RFC 6298)."""
         self.samples_s = (*self.samples_s, round_trip_s)[-SAMPLES:]
         if self.round_trip_s is None:
-            self.round_trip_s, self.deviation_s = round_trip_s, round_trip_s / 2
+            self.round_trip_s = round_trip_s
+            self.deviation_s = round_trip_s / 2
         else:
             self.deviation_s += (abs(round_trip_s - self.round_trip_s) - self.deviation_s) / 4
             self.round_trip_s += (round_trip_s - self.round_trip_s) / 8
@@ -70,7 +71,12 @@ class GossipLinks:
         rng: Random,
         out: list[GossipEffect],
     ) -> None:
-        self.own, self.view, self.timers, self.profile, self.rng, self.effects = own, view, table, profile, rng, out
+        self.own = own
+        self.view = view
+        self.timers = table
+        self.profile = profile
+        self.rng = rng
+        self.effects = out
         self.open: dict[str, GossipLink] = {}
         self.neighbours: dict[str, NeighbourState] = {}
         self._dialling: set[str] = set()
@@ -85,7 +91,8 @@ class GossipLinks:
 
     def refresh_neighbours(self) -> None:
         """Choose the neighbours again after the members have changed."""
-        now, known = self.timers.now, self.neighbours
+        now = self.timers.now
+        known = self.neighbours
         reach = self.view.members[self.own].record.metadata.reach
         names = self.view.rings.neighbours(self.own, reach)
         if names != tuple(known):
@@ -175,7 +182,8 @@ class GossipLinks:
 
     def ack_timeout_s(self, peer: str) -> float:
         """How long to wait for the ack of a ping."""
-        link, longest_s = self.open.get(peer), self.profile.timeout_max_s
+        link = self.open.get(peer)
+        longest_s = self.profile.timeout_max_s
         if link is None or link.round_trip_s is None:
             return longest_s
         return min(longest_s, max(self.profile.timeout_min_s, link.round_trip_s + 4 * link.deviation_s + MARGIN_S))

@@ -78,12 +78,14 @@ class HashRings:
 
     def _undialable_neighbours(self, node: str) -> list[str]:
         """Nodes that cannot be dialled and have this node among their anchors."""
-        first, outbound = self._dialable[0], self._outbound
+        first = self._dialable[0]
+        outbound = self._outbound
         here = (first_ring_position(node), node)
         at = bisect_left(first, here)
         others = len(first) - (first[at : at + 1] == [here])
         if others < ANCHORS:
             return [name for _, name in outbound]
         since = first[at - ANCHORS]
-        low, high = bisect_left(outbound, since), bisect_left(outbound, here)
+        low = bisect_left(outbound, since)
+        high = bisect_left(outbound, here)
         return [name for _, name in (outbound[low:high] if since < here else outbound[low:] + outbound[:high])]

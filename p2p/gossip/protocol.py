@@ -53,7 +53,9 @@ class GossipProtocol:
 
         A node that starts with the profile LAN uses INTERNET while its round trips are long.
         """
-        self._own, self._keys, self._is_adaptive = own, keys, profile is LAN
+        self._own = own
+        self._keys = keys
+        self._is_adaptive = profile is LAN
         self._effects: list[events.GossipEffect] = []
         self._timers = TimerQueue(now, profile.lag_s)
         self._view = MemberTable() if known is None else known
@@ -168,7 +170,8 @@ class GossipProtocol:
     # -- updates from other members
 
     def _handle_update(self, peer: str, link: GossipLink, update: messages.MemberUpdate) -> None:
-        known, own = self._view.members.get(update.node), update.node == self._own.node
+        known = self._view.members.get(update.node)
+        own = update.node == self._own.node
         if known is None or update.identity > known.record.identity:
             if not update.record:
                 return  # only what the member has signed counts; its record comes with the next comparison
@@ -286,7 +289,8 @@ class GossipProtocol:
 
     def _revive_presumed_dead(self) -> None:
         """Another node is online after all, so forget which members this node presumed dead while it was alone."""
-        presumed, self._isolation.presumed_dead = self._isolation.presumed_dead, {}
+        presumed = self._isolation.presumed_dead
+        self._isolation.presumed_dead = {}
         for node in presumed:
             member = self._view.members.get(node)
             if member is not None and member.status is MemberStatus.DEAD:
@@ -299,7 +303,8 @@ class GossipProtocol:
 
     def _broadcast_own_record(self, metadata: NodeMetadata, *, left: bool = False) -> None:
         epoch, incarnation = self._own.identity
-        identity, status = RecordVersion(epoch, incarnation + 1), MemberStatus.LEFT if left else MemberStatus.ALIVE
+        identity = RecordVersion(epoch, incarnation + 1)
+        status = MemberStatus.LEFT if left else MemberStatus.ALIVE
         self._own = records.sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
         self._update_member(MemberState(self._own, status, self._timers.driver_now))
         self._links.broadcast_status(self._own.node, with_record=True)
@@ -329,7 +334,8 @@ class GossipProtocol:
     def _reap_and_reconnect(self) -> None:
         """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
         self._timers.call_later(self.timing_profile.reconnect_interval_s, self._reap_and_reconnect)
-        now, gone = self._timers.driver_now, [it for it in self._view.members.values() if not it.is_alive_or_suspect]
+        now = self._timers.driver_now
+        gone = [it for it in self._view.members.values() if not it.is_alive_or_suspect]
         for member in gone:
             node = member.record.node
             if now - member.since >= RETENTION_S[member.status] and node != self._own.node:

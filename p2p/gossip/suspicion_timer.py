@@ -14,7 +14,9 @@ class SuspicionTimer:
         self.began = began
         self.suspecters: tuple[int, ...] = ()  # keys of members whose probes of it failed
         self.declared_dead = False  # by another member
-        self.shortest_s, self._longest_s, self._expected = shortest_s, longest_s, expected
+        self.shortest_s = shortest_s
+        self._longest_s = longest_s
+        self._expected = expected
 
     def add_confirmations(self, suspecters: Iterable[int]) -> bool:
         """Add members that share the suspicion, as many as can matter; return whether any was added."""

@@ -24,7 +24,8 @@ def ensure_certificate_files(cert: Path, key: Path, now: datetime.datetime) -> N
     for path in (cert, key):
         path.unlink(missing_ok=True)
     new = ec.generate_private_key(ec.SECP256R1())
-    pem, no_password = serialization.Encoding.PEM, serialization.NoEncryption()
+    pem = serialization.Encoding.PEM
+    no_password = serialization.NoEncryption()
     create_private_file(key, new.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_password))
     write_atomic(cert, build_self_signed(new, now).public_bytes(pem))
 
@@ -33,7 +34,8 @@ def build_self_signed(key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -
     """A certificate for this machine's loopback addresses, with every extension that Python 3.13 requires."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "ringrift local cluster")])
     addresses = [x509.IPAddress(ipaddress.ip_address(it)) for it in ADDRESSES]
-    public, day = key.public_key(), datetime.timedelta(days=1)
+    public = key.public_key()
+    day = datetime.timedelta(days=1)
     usage = x509.KeyUsage(
         digital_signature=True, content_commitment=False, key_encipherment=False, data_encipherment=False,
         key_agreement=False, key_cert_sign=False, crl_sign=False, encipher_only=False, decipher_only=False,

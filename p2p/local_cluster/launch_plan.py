@@ -15,7 +15,8 @@ NODES_MAX = 64
 THREADS_MAX = 256  # of a training run, the limit of the setting
 PORT_STEP = 10  # between the ports of two nodes that share an address
 TOKEN_NAME = "cluster.token"  # noqa: S105 - the name of the file
-CERT_NAME, KEY_NAME = "cluster.pem", "cluster.key"
+CERT_NAME = "cluster.pem"
+KEY_NAME = "cluster.key"
 LOG_NAME = "node.log"
 PER_NODE_SETTINGS = (  # settings that the plan sets for each node, with the option to use instead; "": there is none
     ("node.node_id", ""),

@@ -124,7 +124,8 @@ class LocalCluster:
     async def run(self, stop: ShutdownState) -> LocalClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
         stop.kill_now = self._kill_now.set
-        services, rng = list(self._build_services()), np.random.default_rng()
+        services = list(self._build_services())
+        rng = np.random.default_rng()
         async with Supervisor(services, rng, on_change=self._report_node_failures) as self._supervisor:
             await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
             if self._rating_wait is not None:  # a missing rating is not a failure
@@ -132,7 +133,8 @@ class LocalCluster:
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._announce_champions()
                 await self._wait_for_any_event(stop.requested, self._all_failed)
-            view, reached = self.build_snapshot(), self._reached.is_set()
+            view = self.build_snapshot()
+            reached = self._reached.is_set()
             if not stop.requested.is_set():
                 self._display.show_message(self._describe_stop_reason(view))
         code = stop.exit_code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
@@ -173,7 +175,8 @@ class LocalCluster:
 
     async def _run_node(self, plan: NodeLaunchPlan, _beat: Beat) -> None:
         """Run a node process once; ProcessExitedError when it exits on its own, so that the Supervisor restarts it."""
-        child, poller = self._children[plan.name], self._pollers[plan.name]
+        child = self._children[plan.name]
+        poller = self._pollers[plan.name]
         poller.clear_status("starting")
         try:
             code = await child.run(lambda: None)
@@ -183,7 +186,8 @@ class LocalCluster:
         raise ProcessExitedError(f"ended with {describe_exit_code(code)}{last} ({plan.log_path})")
 
     async def _poll_node_status(self, plan: NodeLaunchPlan, beat: Beat) -> None:
-        poller, child = self._pollers[plan.name], self._children[plan.name]
+        poller = self._pollers[plan.name]
+        child = self._children[plan.name]
 
         async def poll() -> None:
             if child.pid is not None:
@@ -250,7 +254,8 @@ class LocalCluster:
     # ---- state and messages ----
 
     def _build_node_view(self, plan: NodeLaunchPlan, service: ServiceStatus | None) -> LocalNodeSnapshot:
-        poller, child = self._pollers[plan.name], self._children[plan.name]
+        poller = self._pollers[plan.name]
+        child = self._children[plan.name]
         running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
         label = "starting" if service is None else STATE_LABELS.get(service.state, "starting")
         return LocalNodeSnapshot(
@@ -291,5 +296,6 @@ class LocalCluster:
         )
 
     def _create_kernel_compiler(self, log: Path) -> LoggedChildProcess:
-        env, kill = self._spec.environment, self._kill_now
+        env = self._spec.environment
+        kill = self._kill_now
         return LoggedChildProcess(KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill)

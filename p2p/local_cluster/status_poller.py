@@ -39,13 +39,15 @@ class StatusPoller:
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
             self.clear_status(f"its response is unusable ({kind})")
         else:
-            self.status, self.silence_reason = status, ""
+            self.status = status
+            self.silence_reason = ""
             if status.node_id != self._name:
                 self.clear_status(f"a different node ({status.node_id}) is responding at this address")
 
     def clear_status(self, reason: str) -> None:
         """Drop the status, and record why the node has none."""
-        self.status, self.silence_reason = None, reason
+        self.status = None
+        self.silence_reason = reason
 
     async def _fetch_status(self) -> bytes:
         try:

@@ -103,7 +103,8 @@ class ActivityLineDeduplicator:
         """The outcomes that are new since the last status."""
         if status is None:
             return []
-        before, self._shown = self._shown, status.recent
+        before = self._shown
+        self._shown = status.recent
         return [it for it in status.recent if it not in before]
 
 

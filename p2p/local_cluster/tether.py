@@ -18,7 +18,8 @@ STDIN = 0
 
 def main(arguments: list[str]) -> None:
     """Run the module that the arguments name in this process."""
-    grace_s, module = float(arguments[0]), arguments[1]
+    grace_s = float(arguments[0])
+    module = arguments[1]
     pipe = os.dup(STDIN)  # child processes do not inherit it
     nothing = os.open(os.devnull, os.O_RDONLY)
     os.dup2(nothing, STDIN)

@@ -42,7 +42,8 @@ async def run_with_watchdog(
     timeouts: WatchdogTimeouts | None = None,
 ) -> int:
     """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
-    stop, failures = ShutdownState(), 0
+    stop = ShutdownState()
+    failures = 0
     with handle_stop_signals(stop, display), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
         process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", timeouts or WatchdogTimeouts())
         while True:
@@ -101,7 +102,8 @@ class WatchedNodeProcess:
 
     async def _wait_for_missed_pings(self, reports: socket.socket) -> float:
         """Wait until the node has not reported for too long; returns for how many seconds."""
-        loop, limit_s = asyncio.get_running_loop(), self._timeouts.start_s
+        loop = asyncio.get_running_loop()
+        limit_s = self._timeouts.start_s
         while True:
             try:
                 async with asyncio.timeout(limit_s):

@@ -27,7 +27,8 @@ def plan_admin_token_commands(
     state: ClusterState, node: str, own_digest: str | None, *, leads: bool
 ) -> tuple[CommandPayload, ...]:
     """What a voter writes to the state; `own_digest` is that of its admin token, None if it has no token."""
-    current, me = state.admin_token, state.members.get(node)
+    current = state.admin_token
+    me = state.members.get(node)
     if me is None:
         return ()
     set_token = () if own_digest is None else (SetAdminToken(digest=own_digest, node=node, session=me.session),)

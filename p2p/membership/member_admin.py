@@ -191,7 +191,8 @@ class MemberAdmin:
 
     def _describe_must_stay_online(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
-        voters, silent = self._local.state.voters, self._local.silent_nodes
+        voters = self._local.state.voters
+        silent = self._local.silent_nodes
         online = [it for it in self._other_voters(node) if it not in silent]
         is_needed = node in voters and len(online) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(online)} must stay online in the meantime" if is_needed else ""

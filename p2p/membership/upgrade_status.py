@@ -58,7 +58,8 @@ def build_upgrade_status(schema_version: int, supported: Mapping[str, int | None
         MemberSchemaSupport(node=node, status=_classify_readiness(schema), supported_schema=schema)
         for node, schema in sorted(supported.items())
     )
-    finalized, blockers = schema_version >= SCHEMA_NEWEST, describe_blockers(members)
+    finalized = schema_version >= SCHEMA_NEWEST
+    blockers = describe_blockers(members)
     if finalized:
         text = f"The cluster uses state schema {schema_version}, the newest that this release supports."
     elif blockers:

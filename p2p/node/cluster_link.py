@@ -147,7 +147,8 @@ class ClusterLink:
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
         """The addresses of a node: where it was found, what it gossips, its record, what others have sent."""
-        found, member = self.finder.new_addresses.get(node), self.state.members.get(node)
+        found = self.finder.new_addresses.get(node)
+        member = self.state.members.get(node)
         recorded = () if member is None else member.addresses
         known = (*([] if found is None else [found]), *self._gossiped_addresses(node))
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
@@ -206,7 +207,8 @@ class ClusterLink:
     def _create_raft_consensus(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None
     ) -> ClusterEngine:
-        node, folder = self._node.node_id, self.basics.folder
+        node = self._node.node_id
+        folder = self.basics.folder
         voter = VoterConfig(cluster_id=cluster_id, node=node, key_path=folder.key, store=folder.group, voters=voters)
         consensus = RaftConsensus(StateMachine(), voter, base=base, read_back=self.journal.read_back)
         consensus.add_status_listener(lambda _: self._notify_voter_status())

@@ -94,7 +94,9 @@ class NodeHttpServer:
         self, node: Node, access: ListenerSecurity, display: NodeDisplay, provenance: Mapping[str, str]
     ) -> None:
         """`provenance` says where each setting comes from, by path."""
-        self.node, self._access, self._display = node, access, display
+        self.node = node
+        self._access = access
+        self._display = display
         self._local = local = node.local
         self.board = StatusCache(node.pipeline, node, self._log_and_show_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._public_url)
@@ -123,7 +125,9 @@ class NodeHttpServer:
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
         """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
-        node, link, auth = self.node, self.node.link, self.create_auth_context()
+        node = self.node
+        link = self.node.link
+        auth = self.create_auth_context()
         metrics = RequestMetrics(auth.refusals.counts, lambda: link.relays.relay.bytes)
         try:
             services = await self._build_services(auth, metrics)
@@ -156,7 +160,8 @@ class NodeHttpServer:
 
     def create_auth_context(self) -> AuthDependencies:
         """Create what authenticates requests: signed calls are accepted from members whose keys are in the state."""
-        local, cluster = self._local, self._local.state.cluster_id
+        local = self._local
+        cluster = self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = RequestVerifier(cluster, local.name, keys, since=wall_clock()) if cluster else None
         fence = OutdatedNodeFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
@@ -181,8 +186,10 @@ class NodeHttpServer:
         return with_local_self_pause(forwarded, self.node.lifecycle)
 
     def _user_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
-        node, facade = self.node, self._facade
-        queries, machines = self._queries, NodeRowCache(facade, time.monotonic)
+        node = self.node
+        facade = self._facade
+        queries = self._queries
+        machines = NodeRowCache(facade, time.monotonic)
         games = GameLookupApi(self.play, node.exchange, facade)
         settings_api = SettingsApi(facade, node.settings_sync)
         return {
@@ -225,7 +232,9 @@ class NodeHttpServer:
         }
 
     def _peer_handlers(self) -> Handlers:
-        node, link, exchange = self.node, self.node.link, self.node.exchange
+        node = self.node
+        link = self.node.link
+        exchange = self.node.exchange
         prover = KeyProofClient(link.basics.tls, find_pin=link.find_pin_by_key)
         dial_back = DialBackService(prover, link.addresses_for_key, time.monotonic)
         return {
@@ -251,7 +260,8 @@ class NodeHttpServer:
         }
 
     async def _build_services(self, auth: AuthDependencies, metrics: RequestMetrics) -> list[Service]:
-        node, local = self.node, self._local
+        node = self.node
+        local = self._local
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,

@@ -88,7 +88,8 @@ async def connect_to_cluster(
             if pending_join is not None:
                 entry = await _join_and_save_membership(basics, pending_join, last_failure)
                 kind = ConsensusMode.ALONE if entry.kind is decision.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
-                cluster_id, contacts = entry.cluster_id, entry.contacts
+                cluster_id = entry.cluster_id
+                contacts = entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
                     "node.non_voter is set, but this node already votes or has no peers to join; remove the setting, "
@@ -121,7 +122,8 @@ def must_join(basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str) 
 async def _join_and_save_membership(
     basics: NodeStartupContext, join: JoinCluster, last_failure: str
 ) -> decision.BootstrapResult:
-    settings, store = basics.settings, basics.store
+    settings = basics.settings
+    store = basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
@@ -158,7 +160,9 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
     JoinService.run and `serve_on_listeners` raise.
     """
-    node, facts, access = arrival.node, arrival.facts, arrival.access
+    node = arrival.node
+    facts = arrival.facts
+    access = arrival.access
     inputs = await _build_bootstrap_input(arrival)
     auth = access.build_auth_context(arrival.wall, time.monotonic)
     metrics = RequestMetrics(auth.refusals.counts)
@@ -184,7 +188,8 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
 
 
 async def _build_bootstrap_input(context: JoinContext) -> decision.BootstrapInput:
-    node, contacts = context.node, await stored_membership.load_contacts(context.facts)
+    node = context.node
+    contacts = await stored_membership.load_contacts(context.facts)
     own = advertised.own_address_aliases(node)
     return decision.BootstrapInput(
         node=node.node_id,
@@ -201,7 +206,9 @@ async def _build_bootstrap_input(context: JoinContext) -> decision.BootstrapInpu
 async def _build_join_callbacks(
     context: JoinContext, peers: PreJoinClient, notify: Callable[[str], None]
 ) -> JoinDependencies:
-    node, facts, key = context.node, context.facts, context.key
+    node = context.node
+    facts = context.facts
+    key = context.key
 
     async def save_adoption(adoption: decision.AdoptedClusterId) -> None:
         await stored_membership.save_adopted_id(facts, adoption)
@@ -212,7 +219,8 @@ async def _build_join_callbacks(
     async def check_reachability(own: Iterable[str], responsive: Sequence[str]) -> bool:
         addresses = advertised.candidate_addresses(node, own)
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=addresses)
-        queried, reached = responsive[:PEERS_QUERIED_MAX] if node.port else (), None
+        queried = responsive[:PEERS_QUERIED_MAX] if node.port else ()
+        reached = None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
             reached = await merge_dial_back_results(peers.request_dial_back(address, request) for address in queried)

@@ -90,7 +90,8 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     if sha256 == plan.champion:
         reason = f"{sha256[:16]} is already champion"
         return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
-    job, folder = plan.to_job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
+    job = plan.to_job(sha256, settings.seed)
+    folder = NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
     work = folder.dry_run(job.id)

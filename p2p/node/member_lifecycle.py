@@ -57,7 +57,8 @@ class MemberLifecycle:
         heartbeat: HeartbeatSender,
         addresses: OwnAddressMonitor,
     ) -> None:
-        basics, is_spot = link.basics, pipeline.node.settings.node.spot
+        basics = link.basics
+        is_spot = pipeline.node.settings.node.spot
         self._store = basics.store
         self._describe_removal = describe_removed_guest if basics.is_guest else describe_removed_node
         self._require_no_clone = partial(
@@ -66,7 +67,8 @@ class MemberLifecycle:
             prover=KeyProofClient(basics.tls, find_pin=KeyPin),
             data_dir=basics.folder.root,
         )
-        self._local, self.node = pipeline.node, pipeline.node.name
+        self._local = pipeline.node
+        self.node = pipeline.node.name
         self._pipeline = pipeline
         self._exchange = exchange
         self._heartbeat = heartbeat
@@ -94,7 +96,8 @@ class MemberLifecycle:
 
     async def apply_pause_request(self, request: SetPausedRequest) -> MemberActionProgress:
         """Pause this node or end its pause; returns when the machine is free, or after FREE_S."""
-        pause, node = self._local.machine.pause, self.node
+        pause = self._local.machine.pause
+        node = self.node
         if request.paused:
             await pause.pause(self._store, request.for_s)
         else:
@@ -121,7 +124,8 @@ class MemberLifecycle:
 
     async def _move_work_to_peers(self) -> None:
         await self._wait_until_idle()
-        others, jobs = self._exchange.live_peers(), self._local.state.jobs.active.values()
+        others = self._exchange.live_peers()
+        jobs = self._local.state.jobs.active.values()
         playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
         await self._exchange.unfinished.send_to_peers([*dict.fromkeys((*playing, *sorted(others)))])
         await self._exchange.runs.replicate_saved_runs(at_once=True)
@@ -164,7 +168,8 @@ class MemberLifecycle:
 
         async def poll() -> None:
             nonlocal stored_at
-            state, at = self._local.state, time.monotonic()
+            state = self._local.state
+            at = time.monotonic()
             status = await self._detector.check_membership(state, self._local.consensus.write_problem)
             await self._rejoin_or_exit_if_removed(status)
             await self._resolve_duplicate_node(state, former)
@@ -201,7 +206,8 @@ class MemberLifecycle:
             await self._require_no_clone(former)
         except RingriftError as error:
             self._request_exit(str(error))
-        member, membership = state.members.get(self.node), self._local.membership
+        member = state.members.get(self.node)
+        membership = self._local.membership
         if clone_check.CLONE_CODE in self._heartbeat.refusals:
             self._request_exit(f"{self._heartbeat.trouble}; {clone_check.CLONE_ADVICE}")
         elif member is not None and membership.is_newer_session_gone(member, self._local.session):

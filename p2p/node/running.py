@@ -72,7 +72,8 @@ class StoppedBeforeJoinError(RingriftError):
 
 async def await_unless_stopped(work: Coroutine[None, None, T], stop: ShutdownState) -> T:
     """Return the result of some work; StoppedBeforeJoinError if the node is told to stop before that."""
-    working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(stop.requested.wait())
+    working = asyncio.ensure_future(work)
+    stopping = asyncio.ensure_future(stop.requested.wait())
     try:
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         if not working.done():
@@ -91,7 +92,8 @@ async def run_node(
 
     `provenance` says where each setting comes from; without it only defaults are recognised.
     """
-    stop, environment = ShutdownState(), copy_environment()
+    stop = ShutdownState()
+    environment = copy_environment()
     async with report_to_systemd(environment, screen) as shown:
         with handle_stop_signals(stop, shown, preemption_signals(environment)):
             await _run_until_stopped(stop, settings, wish, shown, provenance)
@@ -116,12 +118,14 @@ async def _run_until_stopped(
         node: NodeSettings, facts: NodeFactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
         paths.peers |= {it.address for it in await load_contacts(facts)}
-        tls, must_listen = access.client_tls, limits.must_listen
+        tls = access.client_tls
+        must_listen = limits.must_listen
         context = JoinContext(node, access, facts, key, record, wall_clock, tls, must_listen, last_failure)
         return await await_unless_stopped(join_or_found_cluster(context, display.show_message), stop)
 
     sources = infer_setting_sources(settings) if provenance is None else provenance
-    began_s, restart = time.monotonic(), True
+    began_s = time.monotonic()
+    restart = True
     with suppress(StoppedBeforeJoinError):
         async with access.reloader.poll_in_background(), paths.running():
             while restart:
@@ -157,7 +161,8 @@ async def run_embedded_node(settings: Settings, *, duty: frozenset[str] = EVERYT
 
 async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Serve a running node until it should stop; True if it should only restart."""
-    node, settings = server.node, server.node.local.settings.node
+    node = server.node
+    settings = server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
         restart = await _wait_for_stop(node, server.board, limits, stop)
         if stop.is_preempted(spot=settings.spot):

@@ -69,7 +69,10 @@ class SettingsConflictMonitor:
     def __init__(
         self, local: LocalNode, sync: SettingsSync, calls: SignedRequestSender, monotonic: Callable[[], float]
     ) -> None:
-        self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
+        self._local = local
+        self._sync = sync
+        self._calls = calls
+        self._monotonic = monotonic
         self._fetches: dict[tuple[str, int, bool], _SettingsFetchState] = {}  # by node, session and is_seeded
 
     @property
@@ -79,7 +82,9 @@ class SettingsConflictMonitor:
 
     async def poll(self) -> None:
         """Fetch the settings of nodes that have started, and compare."""
-        local, state, now = self._local, self._local.state, self._monotonic()
+        local = self._local
+        state = self._local.state
+        now = self._monotonic()
         is_seeded = state.settings is not None
         wanted = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
         self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in wanted}
@@ -95,7 +100,8 @@ class SettingsConflictMonitor:
         local.status.settings_conflicts = conditions
 
     def _nodes_to_fetch(self) -> list[str]:
-        local, state = self._local, self._local.state
+        local = self._local
+        state = self._local.state
         if local.is_leader:
             return [node for node in state.members if node != local.name and not state.is_guest(node)]
         leader = state.roles.get(LEADER)
@@ -117,7 +123,8 @@ class SettingsConflictMonitor:
 
     def _find_conflicts(self, others: dict[str, NodeSettingValues], *, is_seeded: bool) -> Iterator[Condition]:
         """One condition for all nodes with the same differences."""
-        local, in_force = self._local, settings_patch.cluster_values(self._local.settings)
+        local = self._local
+        in_force = settings_patch.cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
             compared = {local.name: NodeSettingValues(ignored, ignored), **others}

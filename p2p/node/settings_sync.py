@@ -71,14 +71,17 @@ class SettingsSync:
 
     def __init__(self, local: LocalNode, explicit: Values, is_founder: Callable[[], bool], *, may_write: bool) -> None:
         """`is_founder`: whether the node has the cluster's only log, as in a new or restored cluster."""
-        self._local, self._is_founder, self._may_write = local, is_founder, may_write
+        self._local = local
+        self._is_founder = is_founder
+        self._may_write = may_write
         self.explicit = explicit
         self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
         self._omitted: Values = {}  # values of earlier starts that this one does not mention
         self._is_recorded = False  # whether this start is in the file
         self._problem = ""  # why the latest attempt failed; it is retried
         self._rejection = ""  # why the changes of this start were dropped
-        self._lock, self._wake = asyncio.Lock(), asyncio.Event()
+        self._lock = asyncio.Lock()
+        self._wake = asyncio.Event()
         local.consensus.on_applied(lambda *_: self._wake_if_due())
         local.consensus.on_snapshot(lambda *_: self._wake_if_due())
 
@@ -129,9 +132,11 @@ class SettingsSync:
         """A write that is failing, or dropped changes for as long as they differ from the cluster's settings."""
         settings = self._local.state.settings or ClusterSettings()
         if self._problem:
-            reason, remedy = "WriteFailed", "check this node's disk and its connection to the leader; it keeps retrying"
+            reason = "WriteFailed"
+            remedy = "check this node's disk and its connection to the leader; it keeps retrying"
         elif self._rejection and find_overridden_values(self.explicit, effective_values(settings.values)):
-            reason, remedy = "Rejected", "apply them with `ringrift-p2p config set`, or restart without them"
+            reason = "Rejected"
+            remedy = "apply them with `ringrift-p2p config set`, or restart without them"
         else:
             return
         yield Condition(
@@ -156,7 +161,8 @@ class SettingsSync:
                     logger.warning("cannot apply the settings of this node to the cluster: %s; retrying", error)
                 self._problem = str(error)
                 return
-            self._is_recorded, self._problem = True, ""
+            self._is_recorded = True
+            self._problem = ""
             if (settings := self._local.state.settings) is not None:
                 self.ignored = find_overridden_values(self.explicit, effective_values(settings.values))
 
@@ -165,7 +171,8 @@ class SettingsSync:
             self._wake.set()
 
     def _is_push_due(self) -> bool:
-        local, state = self._local, self._local.state
+        local = self._local
+        state = self._local.state
         member = state.members.get(local.name)
         if self.ignored is not None or member is None or member.session < local.session:
             return False  # a state without this session may be an outdated copy
@@ -175,14 +182,16 @@ class SettingsSync:
 
     async def _propose_local_changes(self) -> bool:
         """Propose what this start changes, and record the start; False if another change came first."""
-        local, path = self._local, self._local.folder.started_settings
+        local = self._local
+        path = self._local.folder.started_settings
         try:
             stored = await asyncio.to_thread(load_last_start_settings, path)
             previous = self._previous_values(stored)
         except StorageError as error:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
             self._rejection = str(error)
-            stored, previous = None, self.explicit
+            stored = None
+            previous = self.explicit
         # Omitted values stay on record, so that returning to the usual command is not taken for an edit.
         self._omitted = {key: value for key, value in previous.items() if key not in self.explicit}
         started = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
@@ -208,7 +217,8 @@ class SettingsSync:
         return {} if self._is_founder() else self.explicit
 
     def _build_change_command(self, previous: Values) -> ChangeSettings | None:
-        state, name = self._local.state, self._local.name
+        state = self._local.state
+        name = self._local.name
         if state.settings is None:
             if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
                 return None
@@ -222,7 +232,8 @@ class SettingsSync:
             logger.warning("the changed settings of this node do not fit the cluster's and are ignored: %s", error)
             self._rejection = str(error)
             return None
-        revision, values = state.settings.revision, dict(patch.values)
+        revision = state.settings.revision
+        values = dict(patch.values)
         return ChangeSettings(expected=revision, values=values, by=name, source=SettingsChangeSource.RESTART)
 
 

@@ -39,7 +39,8 @@ class ShutdownState:
             self.at_once.set()
             self.kill_now()
             return
-        self._number, self.exit_code = number, 130 if number is signal.SIGINT else 0
+        self._number = number
+        self.exit_code = 130 if number is signal.SIGINT else 0
         self.requested.set()
         display.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
@@ -87,7 +88,8 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
 
     Child processes do not get the signal.
     """
-    loop, before = asyncio.get_running_loop(), signal.getsignal(signal.SIGHUP)
+    loop = asyncio.get_running_loop()
+    before = signal.getsignal(signal.SIGHUP)
     needs_terminal = before is not signal.SIG_IGN and _has_terminal()  # nohup ignores the signal
 
     def check_terminal() -> None:

@@ -57,10 +57,12 @@ class VoterHealthMonitor:
 
         After it has given up the leadership it should not until the next leader accepts its heartbeat.
         """
-        leads, engine = self._local.is_leader, self._consensus.engine
+        leads = self._local.is_leader
+        engine = self._consensus.engine
         if leads != (self._leads_since is not None):
             self._leads_since = self._monotonic() if leads else None
-            self._others.problems, self._is_outvoted = {}, False
+            self._others.problems = {}
+            self._is_outvoted = False
         outdated = self._recently_resynced_nodes()
         for node in outdated.keys() - self._published:
             self._local.events.publish_state_replaced(node, outdated[node])
@@ -115,7 +117,8 @@ class VoterHealthMonitor:
         return engine.outdated.reasons if isinstance(engine, RaftConsensus | NonVoterConsensus) else {}
 
     async def _find_voter_problems(self) -> dict[str, str]:
-        state, engine = self._consensus.state, self._consensus.engine
+        state = self._consensus.state
+        engine = self._consensus.engine
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
         responses = await fetch_voter_reports(self._calls, self._choose_voters_to_poll(voters, connected))
@@ -132,7 +135,8 @@ class VoterHealthMonitor:
 
     def _choose_voters_to_poll(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
         """Those that may have a problem, and now and then one of the others in turn."""
-        observed, problems = self._others.gossip.member_observations(), self._others.problems
+        observed = self._others.gossip.member_observations()
+        problems = self._others.problems
         healthy = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
         suspect = [it for it in voters if it not in healthy or it not in connected or it in problems]
         rest = [it for it in voters if it not in suspect]

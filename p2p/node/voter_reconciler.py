@@ -34,15 +34,19 @@ class VoterReconciler:
     """Keeps a node's consensus, and the Raft group that it leads, in line with the state; call `reconcile` often."""
 
     def __init__(self, local: LocalNode, link: ClusterLink, removal: DemotionDetector) -> None:
-        self._local, self._node, self._folder = local, local.name, local.folder
-        self._link, self._consensus = link, link.consensus
+        self._local = local
+        self._node = local.name
+        self._folder = local.folder
+        self._link = link
+        self._consensus = link.consensus
         self._removal = removal
         self._sent_peers: tuple[RaftPeer, ...] = ()
         self._last_problem = ""
 
     async def reconcile(self) -> None:
         """Compare the voters in the state with what runs, and change one thing at most."""
-        state, engine = self._consensus.state, self._consensus.engine
+        state = self._consensus.state
+        engine = self._consensus.engine
         chosen = self._node in state.voters
         if isinstance(engine, RaftConsensus):
             self._update_raft_peers(engine, state)
@@ -79,7 +83,8 @@ class VoterReconciler:
         """Add or remove one voter; later polls change the next ones."""
         if engine.voter_status is None:
             return
-        present, heard = {*engine.voter_status.voters}, {self._node, *engine.connected_peers}
+        present = {*engine.voter_status.voters}
+        heard = {self._node, *engine.connected_peers}
         after = next_single_voter_change(present, {*state.voters}, heard, self._node)
         try:
             for node in after - present:

@@ -38,7 +38,8 @@ class StandaloneSenderPolicy:
 
     def __init__(self, name: str, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach the process, or ""."""
-        self.name, self.link = name, link
+        self.name = name
+        self.link = link
 
     def cluster_id(self) -> str:
         """The `cluster` field of the payload."""
@@ -72,7 +73,9 @@ class _ReceiverState:
     undelivered: str = ""
 
     def reset(self) -> None:
-        self.has_waited, self.failures, self.undelivered = False, 0, ""
+        self.has_waited = False
+        self.failures = 0
+        self.undelivered = ""
 
 
 class Notifier:
@@ -87,7 +90,9 @@ class Notifier:
     ) -> None:
         """`urls` are by the name of their setting; `clock` returns unix seconds."""
         self._receivers = [_ReceiverState(Webhook(name, url)) for name, url in urls.items()]
-        self._sender, self._tracker, self._clock = sender, tracker, clock
+        self._sender = sender
+        self._tracker = tracker
+        self._clock = clock
 
     @property
     def service(self) -> Service:
@@ -167,12 +172,14 @@ class Notifier:
         delivery = await self._post(receiver, notification.kind, notification.text)
         if delivery.delivered:
             receiver.log = merge_notification_logs(receiver.log, notification.entries)
-            receiver.failures, receiver.undelivered = 0, ""
+            receiver.failures = 0
+            receiver.undelivered = ""
             return True
         if not receiver.failures:
             logger.warning("%s %s; retrying this message: %s", delivery.receiver, delivery.detail, notification.text)
             receiver.undelivered = notification.text
-        receiver.failures, receiver.error = receiver.failures + 1, delivery.detail
+        receiver.failures = receiver.failures + 1
+        receiver.error = delivery.detail
         return False
 
     async def _post(self, receiver: _ReceiverState, kind: NotificationKind, text: str) -> WebhookDeliveryResult:

@@ -61,7 +61,8 @@ class LiveClusterAdapter:
         if problem := self._find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
-        contacts, until = self._reachable_contacts(), self._node.clock() + for_s
+        contacts = self._reachable_contacts()
+        until = self._node.clock() + for_s
         record, token = create_join_token(self._node.state, contacts, until, rented=True, tls=tls)
         await self._write_command(record)
         return record.node, token

@@ -12,7 +12,8 @@ async def run_concurrently(
     items: Sequence[Item], action: Callable[[Item], Awaitable[None]], workers: int, limit_s: float = math.inf
 ) -> None:
     """Run `action` on the items in order; those whose turn has not come after `limit_s` are skipped."""
-    time, pending = asyncio.get_running_loop().time, iter(items)
+    time = asyncio.get_running_loop().time
+    pending = iter(items)
     deadline = time() + limit_s
 
     async def work() -> None:

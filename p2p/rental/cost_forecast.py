@@ -31,7 +31,8 @@ OFFERS_S = 20.0  # for the offers of one entry
 ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: 3 * runpod.PAUSE_S + 1}
 ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
 # Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
-BASE_CORES, MACHINE_CORES = 0.1, 0.0004
+BASE_CORES = 0.1
+MACHINE_CORES = 0.0004
 BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
@@ -66,9 +67,12 @@ async def forecast_at_live_prices(
     settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
 ) -> CostForecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
-    choices, notes, urls = list[MatchedOffer](), list[str](), settings.provider_urls
+    choices = list[MatchedOffer]()
+    notes = list[str]()
+    urls = settings.provider_urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
-        pending, reason = [request for request in settings.machines if request.provider == name], "no API key is set"
+        pending = [request for request in settings.machines if request.provider == name]
+        reason = "no API key is set"
         if name in keys:
             try:
                 async with open_provider_client(name, keys[name], SteadyClock(), urls[name]) as provider:
@@ -104,13 +108,16 @@ def build_forecast(
     settings: RentalSettings, games: int, choices: Sequence[MatchedOffer], spent: float = 0.0, notes: Sequence[str] = ()
 ) -> CostForecast:
     """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
-    plan, accounts = settings.plan, dict.fromkeys(ORDER_S, AccountStatus())
+    plan = settings.plan
+    accounts = dict.fromkeys(ORDER_S, AccountStatus())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
     selected, reason = AutoScaler(settings).select_offers(ledger, choices, plan.max_nodes, now=0.0)
-    offers, remaining = [choice.offer for choice in selected], max(0.0, plan.budget_dollars - spent)
+    offers = [choice.offer for choice in selected]
+    remaining = max(0.0, plan.budget_dollars - spent)
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
-    dollars, hours = 0.0, None
+    dollars = 0.0
+    hours = None
     if offers and remaining:
         reserve_s = shutdown_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
         dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S

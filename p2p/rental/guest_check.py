@@ -19,7 +19,8 @@ logger = logging.getLogger(__name__)
 
 async def demote_guests_not_in_ledger(node: LocalNode, ledger: Ledger, providers: Collection[str]) -> None:
     """Take the rights of a rented machine from guests that are not in the ledger, if this node has rented last."""
-    state, role = node.state, node.state.roles.get(RENTER)
+    state = node.state
+    role = node.state.roles.get(RENTER)
     if not state.unconfirmed_rentals or role is None or role.node != node.name:
         _mark_not_rented(node, frozenset())
         return
@@ -37,7 +38,8 @@ async def demote_guests_not_in_ledger(node: LocalNode, ledger: Ledger, providers
 
 
 def _mark_not_rented(node: LocalNode, guests: frozenset[str]) -> None:
-    trust, reliability = TrustPolicy.from_settings(node.settings), node.membership.reliability
+    trust = TrustPolicy.from_settings(node.settings)
+    reliability = node.membership.reliability
     if trust.trained_by is trust.judged_by is NodeTrustOrigin.INVITED:
         guests = frozenset()
     for guest in sorted(guests - reliability.not_rented - node.silent_nodes.keys()):

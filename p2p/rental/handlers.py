@@ -35,7 +35,8 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
         return json_response(renting.cost_report())
 
     async def set_budget(request: web.Request) -> web.Response:
-        budget, other = await parse_request_body(request, BudgetChangeRequest), renting.other_renting_node
+        budget = await parse_request_body(request, BudgetChangeRequest)
+        other = renting.other_renting_node
         if other is not None:
             message = f"{other} rents the machines for this cluster: send the request there"
             raise RequestError(message, 409, {"node": other}, code="not_renter")

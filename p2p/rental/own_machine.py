@@ -47,7 +47,8 @@ def self_destruct(environment: Mapping[str, str]) -> str:
     provider = detect_provider(environment)
     if not provider:
         return "this machine has no API key from its provider"
-    machine, key = environment[IDENTITIES[provider][0]], get_api_key(environment, provider)
+    machine = environment[IDENTITIES[provider][0]]
+    key = get_api_key(environment, provider)
     url = urlsplit(environment.get(URL) or URLS[provider])
     faults = []
     for method, path, body in CALLS[provider]:

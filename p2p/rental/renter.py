@@ -126,11 +126,13 @@ class Renter:
         self.would_rent = ()
         if not self._cluster.holds_renter_role():
             return
-        cluster, now = self._cluster.view(), self._clock()
+        cluster = self._cluster.view()
+        now = self._clock()
         to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
         await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
-        self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
+        self.useful = count_useful_machines(self.ledger, cluster)
+        self._refusals = 0
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
@@ -157,7 +159,8 @@ class Renter:
     async def _rent_machines(self, count: int, deadline: float) -> None:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
         while count and self._may_order(deadline):
-            plan, choices = self.ledger.plan, await self._fetch_all_offers()
+            plan = self.ledger.plan
+            choices = await self._fetch_all_offers()
             if self.ledger.plan != plan:  # the offers may be for other machines
                 continue
             if not plan.budget_dollars:
@@ -179,7 +182,9 @@ class Renter:
 
     async def _rent_batch(self, choices: list[MatchedOffer], count: int, deadline: float) -> int:
         """Order up to `count` machines; returns how many. The limits may change while an order is under way."""
-        cluster, plan, ordered = self._cluster.view(), self.ledger.plan, 0
+        cluster = self._cluster.view()
+        plan = self.ledger.plan
+        ordered = 0
         self.useful = count_useful_machines(self.ledger, cluster)
         while ordered < count and self.ledger.plan == plan and self._may_order(deadline):
             headroom, self.waits = self._scaling.count_rentable_machines(self.ledger, cluster, self._clock())
@@ -189,7 +194,8 @@ class Renter:
             if choice is None:
                 break
             is_rented = await self._rent(choice)
-            ordered, self._refusals = ordered + is_rented, 0 if is_rented else self._refusals + 1
+            ordered = ordered + is_rented
+            self._refusals = 0 if is_rented else self._refusals + 1
             if not (is_rented and choice.offer.is_pool):
                 choices.remove(choice)
         return ordered
@@ -200,7 +206,8 @@ class Renter:
     async def _rent(self, choice: MatchedOffer) -> bool:
         """Rent one machine; False if there is surely none."""
         node, token = await self._cluster.create_join_token(INVITED_S + 60 * self._settings.start_minutes)
-        name, offer = self.ledger.machine_name(node), choice.offer
+        name = self.ledger.machine_name(node)
+        offer = choice.offer
         order = self._build_order(choice.request, name, token)
         self.ledger = ledger_updates.record_order_intent(self.ledger, offer, choice.request, name, self._clock())
         try:
@@ -270,7 +277,8 @@ class Renter:
         if not self._cluster.holds_renter_role():
             return
         await self._refresh_machine_lists()
-        before, now = self.ledger, self._clock()
+        before = self.ledger
+        now = self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
         ledger = extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now)
         self._watched_at = now
@@ -296,7 +304,8 @@ class Renter:
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
-        ledger, now = self.ledger, self._clock()
+        ledger = self.ledger
+        now = self._clock()
         wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
         async with asyncio.TaskGroup() as tasks:
             for name, provider in self._providers.items():
@@ -371,7 +380,8 @@ class Renter:
 
     def _log_phase_changes(self, before: Ledger) -> None:
         for name in before.rentals.keys() | self.ledger.rentals.keys():
-            old, new = before.rentals.get(name), self.ledger.rentals.get(name)
+            old = before.rentals.get(name)
+            new = self.ledger.rentals.get(name)
             if new is None or old is None or old.phase is not new.phase:
                 reason = f": {new.why}" if new and new.why else ""
                 logger.info("%s is %s%s", name, "gone" if new is None else new.phase, reason)

@@ -115,8 +115,10 @@ class RentalService:
     @property
     def services(self) -> tuple[Service, ...]:
         """The services under their public names; none without keys."""
-        periodic, poll_s = self._periodic_runner, poll_interval_s(self._settings)
-        role_s, check_s = min(ROLE_S, poll_s), self._settings.check_seconds
+        periodic = self._periodic_runner
+        poll_s = poll_interval_s(self._settings)
+        role_s = min(ROLE_S, poll_s)
+        check_s = self._settings.check_seconds
         services = (
             Service(name="RENTER", run=periodic(role_s, self._run_role_step), progress_s=STEP_S),
             Service(name="AUTO_SCALING", run=periodic(check_s, self._scale_up), progress_s=STEP_S + check_s),
@@ -178,7 +180,8 @@ class RentalService:
 
     async def maintain_renter_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
-        other, ledger = self.other_renting_node, self.ledger
+        other = self.other_renting_node
+        ledger = self.ledger
         if other is not None:
             self.renter = None
             await self._fetch_ledger_from_peer(other)
@@ -202,7 +205,8 @@ class RentalService:
     def _create_renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """The Renter for the role that this node has just acquired; `before`: the previous lease."""
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
-        settings, urls = self._settings, [self._provider_url(name) for name in self._keys]
+        settings = self._settings
+        urls = [self._provider_url(name) for name in self._keys]
         ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
         self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
         cluster = LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
@@ -212,7 +216,8 @@ class RentalService:
     def _build_order(
         self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str
     ) -> MachineLaunchSpec:
-        settings, url = self._settings, self._provider_url(request.provider)
+        settings = self._settings
+        url = self._provider_url(request.provider)
         return build_launch_spec(
             name,
             token,
@@ -327,7 +332,8 @@ class RentalService:
 
     def cost_report(self) -> CostReport:
         """What this node rents, or what is known of it."""
-        ledger, renter = self.ledger, self.renter
+        ledger = self.ledger
+        renter = self.renter
         is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)
         waits = "no node is renting machines right now" if renter is None else renter.waits
         would_rent = () if renter is None else renter.would_rent

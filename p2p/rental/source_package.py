@@ -50,7 +50,8 @@ def build_archive(files: Mapping[str, Path]) -> bytes:
             content = read_commit(path.parents[1]).encode() if name == COMMIT_FILE else path.read_bytes()
             header = tarfile.TarInfo(name)
             is_program = path.suffix == ".sh" or path.stat().st_mode & 0o100  # installers may drop the mode
-            header.size, header.mode = len(content), 0o755 if is_program else 0o644
+            header.size = len(content)
+            header.mode = 0o755 if is_program else 0o644
             archive.addfile(header, io.BytesIO(content))
     return packed.getvalue()
 

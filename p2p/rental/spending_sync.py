@@ -27,14 +27,17 @@ class SpendingSync:
     """Keeps this node's data/spending.json and its copy of the ledger up to date."""
 
     def __init__(self, node: LocalNode, renting: RentalService, calls: SignedRequestSender) -> None:
-        self._node, self._renting, self._calls = node, renting, calls
+        self._node = node
+        self._renting = renting
+        self._calls = calls
         self._passes = count()
         self.service = periodic_service("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
         self.handlers: Handlers = {f"GET {PATH}": self._handle_get}
 
     async def sync(self) -> None:
         """Take over a newer copy, then add what this node's ledger has spent since."""
-        node, renter = self._node, self._renting.other_renting_node
+        node = self._node
+        renter = self._renting.other_renting_node
         if node.state.is_guest(node.name):
             return
         stored = spending = await asyncio.to_thread(read_spending, node.folder)

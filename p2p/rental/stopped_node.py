@@ -58,7 +58,8 @@ async def destroy_all_machines(
     file: LedgerFile, settings: RentalSettings, keys: Mapping[str, SecretToken], show: Callable[[Ledger], None]
 ) -> None:
     """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
-    ledger, clock = await file.read(), SteadyClock()
+    ledger = await file.read()
+    clock = SteadyClock()
     if ledger is None:
         raise RingriftError(
             "no node is running in this folder, and no machines were rented from it: use --data-dir or --url"

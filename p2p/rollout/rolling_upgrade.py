@@ -89,7 +89,9 @@ async def _run_on_machines(
     machines: Sequence[RolloutTarget], act: Callable[[RolloutTarget], Awaitable[Done]]
 ) -> tuple[dict[str, Done], list[str]]:
     """The results by name, and what went wrong."""
-    results, faults, slots = dict[str, Done](), list[str](), asyncio.Semaphore(LOGINS_MAX)
+    results = dict[str, Done]()
+    faults = list[str]()
+    slots = asyncio.Semaphore(LOGINS_MAX)
 
     async def run_step(machine: RolloutTarget) -> None:
         async with slots:

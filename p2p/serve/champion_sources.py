@@ -186,7 +186,8 @@ class FolderChampionSource:
         return next((path for path in paths if path.exists()), None)
 
     def _hash_if_changed(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
-        status, previous = path.stat(), self._files.get(game)
+        status = path.stat()
+        previous = self._files.get(game)
         stamp = status.st_ino, status.st_size, status.st_ctime_ns
         if previous is not None and previous[1] == stamp and previous[2]:
             return previous

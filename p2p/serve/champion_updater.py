@@ -54,7 +54,8 @@ class ChampionUpdater:
         problem = ""
         if failures:
             failures.sort(key=lambda failure: not failure[1].remedy)  # a specific cause before a node that is down
-            cause, remedy = "; ".join(f"{name}: {error}" for name, error in failures), failures[0][1].remedy
+            cause = "; ".join(f"{name}: {error}" for name, error in failures)
+            remedy = failures[0][1].remedy
             self._duty.record_failure(cause, remedy)
             problem = f"cannot follow {cause}. {remedy or FOLLOWING.remedy}"
         else:
@@ -66,7 +67,8 @@ class ChampionUpdater:
 
     async def _update_from_source(self, source: ChampionUpstream) -> list[ChampionUpdateError]:
         """Update each game from a source, and return what has failed."""
-        champions, errors = self._champions, []
+        champions = self._champions
+        errors = []
         try:
             listing = await source.list_champions()
             self._require_same_cluster(listing)
@@ -96,7 +98,8 @@ class ChampionUpdater:
         return errors
 
     def _require_same_cluster(self, listing: ChampionListing) -> None:
-        ours, theirs = self._champions.cluster_id, listing.cluster_id
+        ours = self._champions.cluster_id
+        theirs = listing.cluster_id
         if ours and theirs and ours != theirs and not self._champions.digests.items() <= listing.digests.items():
             raise ChampionUpdateError(
                 f"it now belongs to another cluster ({theirs!a}, not {ours!a}) that lacks this server's champions",

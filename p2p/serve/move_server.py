@@ -137,12 +137,14 @@ class MoveServer:
 
     @asynccontextmanager
     async def _accept_connections(self) -> AsyncIterator[str]:
-        listener, refusals = await self._bind_socket(), RefusalLog(time.monotonic)
+        listener = await self._bind_socket()
+        refusals = RefusalLog(time.monotonic)
         limit = min(2 * PENDING_MAX * self._workers.count, _raise_open_file_limit() - SPARE_FILES)
         limits = ConnectionLimits(total=limit, per_site=min(limit, 2 * self._options.open_max))
         runner = create_limited_runner(self._build_app(), limits, refusals)
         await runner.setup()
-        host, port = self._options.host, listener.getsockname()[1]
+        host = self._options.host
+        port = listener.getsockname()[1]
         try:
             async with ConnectionAcceptor(runner, listener, limits, refusals, self._tls):
                 yield f"http{'s' if self._tls else ''}://{f'[{host}]' if ':' in host else host}:{port}"
@@ -155,7 +157,8 @@ class MoveServer:
             await runner.cleanup()
 
     async def _bind_socket(self) -> socket.socket:
-        host, port = self._options.host, self._options.port
+        host = self._options.host
+        port = self._options.port
         try:
             listener = await bind_tcp_socket(host, port)
         except OSError as error:
@@ -243,11 +246,13 @@ class MoveServer:
 
 async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     """Run a server until a signal stops it; ConfigError or StorageError if it cannot start."""
-    server, task = MoveServer(options, environment), asyncio.current_task()
+    server = MoveServer(options, environment)
+    task = asyncio.current_task()
     assert task is not None, "this is a coroutine"
     if options.tokens is not None and options.tls is None and not is_loopback_host(options.host):
         logger.warning("tokens are sent in plain text; use --tls-cert and --tls-key, or a proxy with TLS")
-    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    stop = asyncio.Event()
     systemd = SystemdNotifier(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)

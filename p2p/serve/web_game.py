@@ -38,7 +38,8 @@ from ringrift_core.serving.web_game.worker_protocol import (
 
 UPLOAD_S = 30.0  # the game's limit for a whole request
 UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX  # being received at once; a game server sends up to 16 requests
-WARNINGS_BURST, WARNINGS_PER_S = 5, 1 / 60
+WARNINGS_BURST = 5
+WARNINGS_PER_S = 1 / 60
 UNSUPPORTED = {  # by the start of the path
     "/api/replay": "this server does not store or replay games",
     "/api/online-learning": "this server does not learn from games; nets are trained by a cluster",
@@ -77,7 +78,8 @@ class WebGameApi:
 
     async def _handle_move(self, request: web.Request) -> web.Response:
         """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
-        start, body = time.monotonic(), await self._parse_body(request, request_schemas.WebMoveRequest)
+        start = time.monotonic()
+        body = await self._parse_body(request, request_schemas.WebMoveRequest)
         tier = LADDER[body.difficulty]
         net = None
         detail = None

@@ -34,7 +34,8 @@ class RunReplicator:
     """Gives copies of this node's trainings to others, and keeps those of theirs."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self.store = RunCopyStore(self._node.folder)
         self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
         self._saved: set[str] = set()  # jobs with a state that no other node has
@@ -129,7 +130,8 @@ class RunReplicator:
             return
         interval_s = run_backup_interval_s(self._node.state, alive.me, ref.size_bytes)
         self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
-        path, body = f"/cluster/runs/{job.id}", ref.model_dump_json().encode()
+        path = f"/cluster/runs/{job.id}"
+        body = ref.model_dump_json().encode()
         for _ in range(OFFERS_MAX):
             node = choose_copy_holder(job.id, alive)
             if node is None or await self._files.offer_file(f"the run of {job.id}", [node], path, body, OFFER_S):

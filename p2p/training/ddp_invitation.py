@@ -47,7 +47,8 @@ async def fetch_invitation(files: FileExchangeContext, job: Job, task: TrainingH
     run = node.state.jobs.active.get(task.run)
     if run is None or run.node is None:
         raise LaunchError(f"{task.run} is no longer running")
-    host, route = node.state.members[run.node], f"/cluster/runs/{run.id}/group"
+    host = node.state.members[run.node]
+    route = f"/cluster/runs/{run.id}/group"
     try:
         response = await files.calls.request(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
         invitation = DdpInvitation.model_validate_json(response)

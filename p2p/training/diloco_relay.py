@@ -15,7 +15,8 @@ class DilocoHelperRelay:
     """Serves one round at a time for each helper job."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the delta is written
 
     def on_job_report(self, job: Job, report: JobMessage) -> None:
@@ -28,7 +29,8 @@ class DilocoHelperRelay:
         helper = self._find_helper_job(sender, run)
         if helper is None or helper.job.id in self._rounds:
             raise LaunchError(f"this node is not waiting for a round of {run} from {sender}")
-        job, folder = helper.job, self._node.folder.job(helper.job.id)
+        job = helper.job
+        folder = self._node.folder.job(helper.job.id)
         self._rounds[job.id] = trained = asyncio.get_running_loop().create_future()
         try:
             await fetch_weights(self._files, start, job.game, sender, folder / START_FILE)

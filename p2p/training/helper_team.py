@@ -45,11 +45,14 @@ class HelperTeam:
         self.endpoint = endpoint  # of a run that can have DDP helpers
         self._machines = 1  # in its DDP group
         self.conditions: tuple[Condition, ...] = ()
-        self.job, self._files, self._size = job, files, size
+        self.job = job
+        self._files = files
+        self._size = size
         self.folder = files.node.folder.rounds(job.id) / size
         self._helpers: dict[str, Job] = {}  # the DiLoCo helpers that are ready, by node
         self._dropped: dict[int, Fail] = {}  # by the fence of a helper job
-        self._joined, self._round_started = asyncio.Event(), asyncio.Event()
+        self._joined = asyncio.Event()
+        self._round_started = asyncio.Event()
 
     def on_run_report(self, report: JobMessage) -> None:
         """Handle a report of the run."""
@@ -67,7 +70,8 @@ class HelperTeam:
             machines = int(get_number(report, "machines") or 1)
             level = logging.WARNING if machines < self._machines else logging.INFO
             logger.log(level, "%s is continuing with a group size of %d", self.job.id, machines)
-            self._machines, self.conditions = machines, ()
+            self._machines = machines
+            self.conditions = ()
         elif report["event"] == "slow_group":
             self._disband_slow_ddp_group(get_number(report, "relative_speed") or 0.0)
 
@@ -132,9 +136,12 @@ class HelperTeam:
 
     async def _collect_round_deltas(self) -> dict[str, Path]:
         """Return the files with the deltas that arrive in time, by helper."""
-        start, time = await publish_weights_blob(self._files, self.folder / START_FILE), asyncio.get_running_loop().time
+        start = await publish_weights_blob(self._files, self.folder / START_FILE)
+        time = asyncio.get_running_loop().time
         allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START_FILE)).seconds
-        began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
+        began = time()
+        helpers = dict(self._helpers)
+        changes = dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 
         async def collect(node: str, path: Path) -> None:
@@ -158,8 +165,10 @@ class HelperTeam:
         return changes
 
     async def _request_weight_delta(self, node: str, start: WeightsRef) -> WeightsRef:
-        path, body = f"/cluster/runs/{self.job.id}/rounds", start.model_dump_json().encode()
-        calls, timeout_s = self._files.calls, ROUND_S + CALL_S
+        path = f"/cluster/runs/{self.job.id}/rounds"
+        body = start.model_dump_json().encode()
+        calls = self._files.calls
+        timeout_s = ROUND_S + CALL_S
         response = await calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         return WeightsRef.model_validate_json(response)
 

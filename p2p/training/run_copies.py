@@ -47,7 +47,8 @@ class RunCopyStore:
         """
         run = self._folder.run(job.id)
         with self._lock:
-            held, step = self.find_copy(job.id), read_saved_step(run)
+            held = self.find_copy(job.id)
+            step = read_saved_step(run)
             if step > (0 if held is None else held.step) and archive.estimate_archive_bytes_max(run) <= SIZE_MAX:
                 self._pack_copy(run, archive.RunArchiveHeader(job=job.id, game=job.game, step=step))
                 return self.find_copy(job.id)

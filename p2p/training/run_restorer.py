@@ -36,7 +36,8 @@ class RunRestorer:
     """Finds the newest copy of a run and puts it into the folder of the job."""
 
     def __init__(self, files: FileExchangeContext, store: RunCopyStore) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._store = store
 
     async def restore_newest(self, job: Job) -> None:

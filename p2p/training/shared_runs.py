@@ -27,7 +27,8 @@ class MultiNodeRunCoordinator:
     """Starts and ends the teams of this node's runs."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._teams: dict[str, HelperTeam] = {}  # by job
         self._group: asyncio.TaskGroup | None = None  # while the service is running
         self.service = Service(name="SHARED_RUNS", run=self._run)

@@ -27,7 +27,8 @@ class TrustedAddressReporter:
 
     async def publish_address(self) -> None:
         """Propose the address and the GPU model if the state has different ones."""
-        node, address = self._node, await self._find_address()
+        node = self._node
+        address = await self._find_address()
         member = node.state.members.get(node.name)
         if member is None or member.session != node.session or node.state.schema_version < ReportTrustedAddress.SINCE:
             return
@@ -41,13 +42,15 @@ class TrustedAddressReporter:
         await every(CHECK_S, self.publish_address, timeout_s=TIMEOUT_S)
 
     async def _find_address(self) -> str:
-        name, network = self._node.name, self._node.jobs.host.trusted_network
+        name = self._node.name
+        network = self._node.jobs.host.trusted_network
         preferred = self._node.jobs.host.published_hosts
         try:
             interface = await asyncio.to_thread(find_interface, network, preferred) if network else None
         except TrainingError as error:
             remedy = "make it the first address of an interface, such as a VLAN or a WireGuard interface"
-            kind, text = ConditionType.SHARED_TRAINING_DEGRADED, f"{name} cannot share runs: {error}"
+            kind = ConditionType.SHARED_TRAINING_DEGRADED
+            text = f"{name} cannot share runs: {error}"
             self.conditions = (Condition(type=kind, message=text, remedy=remedy, node=name),)
             return ""
         members = self._node.state.members

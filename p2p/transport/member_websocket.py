@@ -70,7 +70,8 @@ class FrameAuthenticator:
     def verify_frame(self, frame: bytes) -> bytes | None:
         """The content of the next frame; None if the peer has not sent it, or not as the next one."""
         self._received += 1
-        tag, content = frame[:TAG_BYTES], frame[TAG_BYTES:]
+        tag = frame[:TAG_BYTES]
+        content = frame[TAG_BYTES:]
         return content if hmac.compare_digest(tag, _compute_mac(self._in, self._received, content)) else None
 
 
@@ -129,7 +130,8 @@ class MemberSocket:
 async def server_handshake(socket: WebSocket, parties: HandshakeParties, key: NodeKey, theirs: bytes) -> MemberSocket:
     """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is invalid."""
     own = EphemeralKey()
-    shared, transcript = own.derive_shared_secret(theirs), _build_transcript(parties, theirs, own.public)
+    shared = own.derive_shared_secret(theirs)
+    transcript = _build_transcript(parties, theirs, own.public)
     await socket.send_bytes(own.public + key.sign(transcript))
     return MemberSocket(socket, FrameAuthenticator(shared, transcript, is_caller=False))
 
@@ -144,7 +146,8 @@ async def client_handshake(
     except TimeoutError:
         raise MemberSocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
     hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
-    theirs, transcript = hello[:KEY_BYTES], _build_transcript(parties, own.public, hello[:KEY_BYTES])
+    theirs = hello[:KEY_BYTES]
+    transcript = _build_transcript(parties, own.public, hello[:KEY_BYTES])
     if len(theirs) != KEY_BYTES or not verify_signature(public, transcript, hello[KEY_BYTES:]):
         raise MemberSocketError(f"{parties.called}: this address now belongs to another node")
     try:

@@ -96,7 +96,8 @@ class PathMtuProbe:
         """Find the directions and the MTU of a path that drops large packets; None if the result does not repeat."""
         outward = not await self._send_probe(UNLIMITED, inward=False)
         inward = not await self._send_probe(UNLIMITED, outward=False)
-        passing, lost = SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX
+        passing = SEGMENT_BYTES_MIN
+        lost = SEGMENT_BYTES_MAX
         while lost - passing > 1:
             middle = (passing + lost) // 2
             passing, lost = (middle, lost) if await self._send_probe(middle) else (passing, middle)

@@ -84,7 +84,8 @@ class RelayClient:
         """
         finders = relay_server.find_relays_for_node, relay_server.find_rented_relays
         relays = [relay for find in finders for relay in self._list_usable_relays(find, node, lane)]
-        good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
+        good = self._last_good_relay.get((node, lane))
+        prefers_rented = lane is Lane.FILE
         is_guest = self._source.state.is_guest
         relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
         for relay in relays:
@@ -156,7 +157,8 @@ class RelayClient:
             self.parked -= 1
 
     def _list_usable_relays(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
-        now, relays = asyncio.get_running_loop().time(), find(node, self._source.state)
+        now = asyncio.get_running_loop().time()
+        relays = find(node, self._source.state)
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
     async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:

@@ -203,7 +203,8 @@ class RelayServer:
         self, source: socket.socket, target: socket.socket, idle: asyncio.Timeout, lane: Lane
     ) -> None:
         """Copy until the source sends no more, no faster than the target reads."""
-        loop, buffer = asyncio.get_running_loop(), memoryview(bytearray(PART_BYTES))
+        loop = asyncio.get_running_loop()
+        buffer = memoryview(bytearray(PART_BYTES))
         while size := await loop.sock_recv_into(source, buffer):
             idle.reschedule(loop.time() + IDLE_S)
             await loop.sock_sendall(target, buffer[:size])

@@ -53,7 +53,8 @@ def classify_connection(transport: asyncio.BaseTransport | None, header_names: I
     if connection.family == socket.AF_UNIX:
         peer = ConnectionEndpoints("socket", ConnectionLocality.SOCKET, "", 0)
     else:
-        address, own = get_ip_address(transport, "peername"), transport.get_extra_info("sockname")
+        address = get_ip_address(transport, "peername")
+        own = transport.get_extra_info("sockname")
         kind = ConnectionLocality.LOOPBACK if is_loopback(address) else ConnectionLocality.OUTSIDE
         peer = ConnectionEndpoints(address, kind, get_ip_address(transport, "sockname"), own[1])
     return peer.as_proxied() if forwarded else peer

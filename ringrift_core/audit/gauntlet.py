@@ -100,13 +100,15 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
 
 def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
     """Check the test and the openings of a matchup, and that it ended when the test had decided."""
-    players, settings = wanted.key.players, wanted.settings
+    players = wanted.key.players
+    settings = wanted.settings
     rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
     test = Sprt(rule.h0, rule.h1, alpha_for_nth_candidate(settings.candidate_number), BETA)
     pairs = (matchup.h0, test.h0), (matchup.h1, test.h1), (matchup.alpha, test.alpha), (matchup.beta, test.beta)
     if matchup.needs is not rule.needs or not all(isclose(*pair, rel_tol=TOLERANCE) for pair in pairs):
         raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
-    gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
+    gauntlet = GameGauntlet(wanted.key, settings, Path())
+    winners = [game.winner for game in match.games]
     openings = gauntlet.openings(number, matchup.opponent)[: len(winners) // players]
     if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_complete_chunk(match.games, openings, players):
         raise StorageError(
@@ -135,7 +137,8 @@ def audit_decisions(
     limit_s: float = SEARCH_S,
 ) -> int:
     """Audit a sample of the games in `blocks`; return the number of decisions. StorageError if too many differ."""
-    audited, mismatches = 0, 0
+    audited = 0
+    mismatches = 0
     weights = {i: CHAMPION_WEIGHT if i == CHAMPION_MATCHUP else 1 for i, _, _ in blocks if i < len(matches)}
     for number, match in enumerate(matches):
         own = [(first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number]
@@ -151,7 +154,8 @@ def audit_decisions(
                 f"suspicious result: {found.mismatches} of {found.decisions} checked decisions in games against "
                 f"{match.agents[1].name} differ from what the named players would choose"
             )
-        audited, mismatches = audited + found.decisions, mismatches + found.mismatches
+        audited = audited + found.decisions
+        mismatches = mismatches + found.mismatches
     if mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited:  # a slow net may have too few in any one match
         raise StorageError(
             f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would "

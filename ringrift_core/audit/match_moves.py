@@ -59,10 +59,14 @@ def recompute_decisions(
     They are taken in random order, and those that would need more than `seconds_max` are left out.
     """
     states, made, players = extract_decisions(book, games)
-    board, variant = (start := GameBatch.start(str(book.key), 1)).board, start.variant
-    decisions, mismatches, began = 0, 0, monotonic()
+    board = (start := GameBatch.start(str(book.key), 1)).board
+    variant = start.variant
+    decisions = 0
+    mismatches = 0
+    began = monotonic()
     order = rng.permutation(len(made))
-    done, count = 0, SLOTS_MAX if math.isinf(seconds_max) else SLOTS_FIRST
+    done = 0
+    count = SLOTS_MAX if math.isinf(seconds_max) else SLOTS_FIRST
     while done < len(order) and count > 0 and monotonic() - began <= seconds_max:
         batch = order[done : done + count]
         for player, checker in checkers.items():
@@ -70,7 +74,8 @@ def recompute_decisions(
             if len(some):
                 decisions += len(some)
                 mismatches += int(checker(GameBatch(board, variant, states[some]), made[some]).sum())
-        done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
+        done = done + len(batch)
+        spent_s = max(monotonic() - began, 1e-9)
         count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
     return MismatchCounts(decisions, mismatches)
 
@@ -83,7 +88,9 @@ def extract_decisions(
     begun = play_openings(batch, [book.openings[game.opening] for game in games])
     at = np.array([len(decisions) for decisions in begun])  # number of the next decision of each game
     rotations = np.array([game.rotation for game in games])
-    states, made, players = [batch.states[:0].copy()], [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
+    states = [batch.states[:0].copy()]
+    made = [np.zeros(0, np.int64)]
+    players = [np.zeros(0, np.int64)]
     while True:
         active = np.flatnonzero(~batch.over)
         at[active] += np.diff(batch.advance(active).offsets)  # forced decisions are recorded, too

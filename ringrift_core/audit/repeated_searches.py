@@ -43,12 +43,14 @@ def count_auditable_samples(shard: Shard) -> IntArray:
 
     StorageError when the shard names settings that no search has.
     """
-    manifest, columns = shard.manifest, shard.columns
+    manifest = shard.manifest
+    columns = shard.columns
     takeovers = manifest.takeovers if manifest.searched_by_net else None  # only nets take over games
     sims, _, _ = _parse_search_settings(manifest.header.search)
     if sims > SIMS_MAX:
         return np.zeros(len(shard), np.int64)
-    offsets, samples_before = counts_to_offsets(columns.counts), counts_to_offsets(columns.flags & np.uint8(FULL))
+    offsets = counts_to_offsets(columns.counts)
+    samples_before = counts_to_offsets(columns.flags & np.uint8(FULL))
     firsts = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
     counts: IntArray = np.minimum(LAST_SAMPLES, samples_before[offsets[1:]] - samples_before[firsts])
     return counts
@@ -73,7 +75,8 @@ def audit_by_repeat_search(
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
     if shard.manifest.may_have_older_net_samples:
         return AuditCounts(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
-    shard_error, control_error = _l1_distance(samples.values, one.values), _l1_distance(other.values, one.values)
+    shard_error = _l1_distance(samples.values, one.values)
+    control_error = _l1_distance(other.values, one.values)
     return AuditCounts(
         targets=_count_nearer_farther(one.policy_distance(samples.policy), one.policy_distance(other.policy), ROUNDING),
         values=_count_nearer_farther(shard_error, control_error, ROUNDING),
@@ -128,9 +131,11 @@ class _RepeatSearchResults:
     def run(
         shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator
     ) -> "_RepeatSearchResults":
-        key, count = shard.manifest.header.config_key, len(samples.states)
+        key = shard.manifest.header.config_key
+        count = len(samples.states)
         sims, drawn_decisions, settings = _parse_search_settings(shard.manifest.header.search)
-        search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
+        search = create_search(Board.of(key.board_type), key.players, count, settings)
+        slots = np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
         if shard.manifest.header.search.get("find_wins") and is_small_enough_to_solve(key):
@@ -156,7 +161,8 @@ class _RepeatSearchResults:
 
 def _count_unexplained_moves(reference: _RepeatSearchResults, played: IntArray, control: IntArray) -> NearerFarther:
     """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
-    samples, sizes = reference.samples, np.diff(reference.samples.offsets)
+    samples = reference.samples
+    sizes = np.diff(reference.samples.offsets)
     is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
     gain = reference.move_probability(played) - reference.move_probability(control)
     return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())

@@ -91,7 +91,8 @@ class HumanPlayer:
         return numbered or match_abbreviation(line, plies)
 
     def _build_ply_menu(self, game: Game, plies: Sequence[str]) -> str:
-        self._menu, state = plies[:LISTED_PLIES_MAX], game.row
+        self._menu = plies[:LISTED_PLIES_MAX]
+        state = game.row
         lines = [f"{number:4}  {describe_ply(game.board, state, ply)}" for number, ply in enumerate(self._menu, 1)]
         return "\n".join(lines) + _truncation_note(plies)
 

@@ -188,10 +188,13 @@ def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[
     header = shard.manifest.header
     game = Game.start(header.config_key, swap=header.swap)
     game.advance()
-    before, choices = game.plies, []
+    before = game.plies
+    choices = []
     decisions = zip(shard.columns.choices[played].tolist(), shard.columns.flags[played].tolist(), strict=True)
     for choice, (action, flags) in enumerate(decisions):
-        seat, agent, plies = game.player, game.agent_of_seat[game.player - 1], len(game.plies)
+        seat = game.player
+        agent = game.agent_of_seat[game.player - 1]
+        plies = len(game.plies)
         game.decide(action)
         game.advance()
         targets = []

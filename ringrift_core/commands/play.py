@@ -91,9 +91,12 @@ class TerminalGame:
 
     def _play_forced_plies(self) -> None:
         """Play the forced plies; those that change nothing share a line."""
-        game, passed = self.game, []
+        game = self.game
+        passed = []
         while len(game.legal_decisions()) == 1 and len(legal := game.legal_plies()) == 1:
-            (text,), seat, before = legal, game.player, game.row
+            (text,) = legal
+            seat = game.player
+            before = game.row
             game.play(text)
             if text in PASSES:
                 passed.append(f"{PASSES[text]} ({text})")

@@ -81,7 +81,8 @@ def run_selfplay_command(
         )
     except ValidationError as error:
         raise InvalidArgumentError(format_validation_error(error)) from None
-    device, key = device if CUDA_DEVICE.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
+    device = device if CUDA_DEVICE.fullmatch(device) else spec.device
+    key = ConfigKey.parse(spec.game)
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
     evaluators = [
         load_evaluator(name, key, device=device, deterministic=spec.deterministic)
@@ -91,10 +92,8 @@ def run_selfplay_command(
     default = 1 if spec.deterministic else usable_cores()
     gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
     del evaluators  # the workers need the memory
-    workers, totals = (
-        WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus),
-        WorkerReportAggregator(),
-    )
+    workers = WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus)
+    totals = WorkerReportAggregator()
     with progress_display() as line:
 
         def show(number: int, report: dict[str, Any]) -> None:

@@ -51,7 +51,8 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
                 "use --out instead of --data-dir, or run `ringrift-p2p upgrade finalize`"
             )
         if agent.identity.id not in entrants:
-            entrants[agent.identity.id], typed[agent.identity.id] = agent, name
+            entrants[agent.identity.id] = agent
+            typed[agent.identity.id] = name
         elif name in names:
             first = replace_unprintable(entrants[agent.identity.id].identity.name)
             report(f"{name} is the same agent as {first}, so it plays only once")
@@ -74,7 +75,8 @@ def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> li
 
 def champion_and_newest_nets(models: Path, game: str) -> tuple[str, ...]:
     """The files of the champion and the newest other nets of a game in a folder of models."""
-    registry, key = ModelRegistry(models), ConfigKey.parse(game)
+    registry = ModelRegistry(models)
+    key = ConfigKey.parse(game)
     champion = registry.production(key)
     others = [it for it in registry.versions(key) if champion is None or it.sha256 != champion.sha256]
     chosen = [*([] if champion is None else [champion]), *others[-NEWEST_NETS:]]

@@ -84,7 +84,8 @@ def default_threads(processes: int) -> int:
 
 def format_progress(spec: TrainingSpec, reports: dict[str, dict[str, Any]]) -> str:
     """Describe the progress of a run in one line."""
-    window, progress = reports.get("window"), reports.get("progress")
+    window = reports.get("window")
+    progress = reports.get("progress")
     if window is None:
         return f"{spec.game}: checking the shards"
     prefix = f"{spec.game}: {window['rows']} of {window['rows_total']} rows"

@@ -36,7 +36,8 @@ def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
     """Prompt for plies until the lesson is solved; False if the learner stops."""
     attempt = LessonAttempt(lesson)
     while attempt.verdict != "solved":
-        game, played = attempt.replay.game, len(attempt.replay.plies)
+        game = attempt.replay.game
+        played = len(attempt.replay.plies)
         hint = f"In one solution, seat 1 {describe_ply(game.board, game.row, attempt.solutions[0])}."
         choice = learner.choose(game, attempt.feedback_text, hint)
         if choice is None or choice == RESIGN:

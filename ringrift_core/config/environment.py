@@ -285,7 +285,8 @@ def copy_environment() -> dict[str, str]:
 def read_variable(name: str, environment: Mapping[str, str]) -> Value | None:
     """The value of a variable, None when it is not set; ConfigError when it is invalid."""
     assert name not in SECRETS, name
-    text, kind = environment.get(name, ""), VARIABLES[name].kind
+    text = environment.get(name, "")
+    kind = VARIABLES[name].kind
     value = text if kind is TEXT else normalize("NFKC", clean_env_value(text))
     if not value or _is_k8s_service_link(name, environment):
         return None
@@ -348,7 +349,8 @@ def environment_warnings(environment: Mapping[str, str]) -> list[str]:
 
 def cache_dir() -> Path:
     """The folder for files that can be rebuilt at any time; for a user without a home, that of `fallback_cache_dir`."""
-    chosen, base = os.environ.get("RINGRIFT_CACHE_DIR"), os.environ.get("XDG_CACHE_HOME")
+    chosen = os.environ.get("RINGRIFT_CACHE_DIR")
+    base = os.environ.get("XDG_CACHE_HOME")
     try:
         if chosen:
             return Path(strip_quotes(chosen)).expanduser()
@@ -402,7 +404,9 @@ def is_background_training() -> bool:
 
 def gpu_lease_path(suffix: str) -> Path | None:
     """A file that this process shares with the other jobs on its GPU; None unless a node has granted it one."""
-    folder, gpus, rank = os.environ.get(GPU_LEASES), visible_gpus(), os.environ.get("LOCAL_RANK", "")
+    folder = os.environ.get(GPU_LEASES)
+    gpus = visible_gpus()
+    rank = os.environ.get("LOCAL_RANK", "")
     if not folder or not gpus:
         return None
     names = gpus.replace("/", "_").split(",")  # older drivers put slashes in the names of MIG slices
@@ -415,7 +419,8 @@ def provider_public_address(port: int) -> str | None:
     The public port differs from the local one, and an outgoing connection does not reveal it.
     """
     for host, outer in PROVIDER_VARIABLES:
-        address, number = os.environ.get(host, "").strip(), os.environ.get(f"{outer}{port}", "").strip()
+        address = os.environ.get(host, "").strip()
+        number = os.environ.get(f"{outer}{port}", "").strip()
         if address and number.isdecimal():
             return f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
     return None

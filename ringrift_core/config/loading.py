@@ -51,7 +51,8 @@ class LoadedSettings:
         return "\n".join(lines)
 
     def _explain_setting(self, path: str) -> str:
-        setting, source = all_settings()[path], self.provenance[path]
+        setting = all_settings()[path]
+        source = self.provenance[path]
         if source != DEFAULT and setting.default:
             source = f"{source}; default {setting.default}"
         value = catalog.format_yaml_value(catalog.get_setting(self.settings, path))
@@ -128,7 +129,8 @@ def parse_override(text: str) -> tuple[str, Plain]:
         raise ConfigError(
             f"{format_for_message(text)} is not a valid setting; use PATH=VALUE, for example training.steps=1500"
         )
-    path, entry = path.strip(), parse_yaml(value, COMMAND_LINE)
+    path = path.strip()
+    entry = parse_yaml(value, COMMAND_LINE)
     setting = all_settings().get(ALIASES.get(path, path))
     if entry is None or setting is None:
         return path, None if entry is None else entry.value
@@ -263,7 +265,8 @@ def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...
 
 def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) -> str:
     own = str(detail["ctx"]["error"]) if detail["type"] == "value_error" else None
-    reason, (path, field) = own or detail["msg"], _error_setting_path(detail)
+    reason = own or detail["msg"]
+    path, field = _error_setting_path(detail)
     if path in catalog.all_sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
         return f"{', '.join(sources)}: {path}: {reason}"

@@ -39,7 +39,8 @@ def normalize_size(text: str) -> str:
 
 def can_grow(size: str, target: str) -> bool:
     """Whether the target is another size with at least as many blocks and channels."""
-    old, new = parse_net_size(size), parse_net_size(target)
+    old = parse_net_size(size)
+    new = parse_net_size(target)
     return old != new and old[0] <= new[0] and old[1] <= new[1]
 
 

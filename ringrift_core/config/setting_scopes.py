@@ -112,7 +112,8 @@ def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object],
         return dict(values), {}
     usable: dict[str, object] = {}
     while True:  # a value may be valid only together with a later one
-        errors, count = dict[str, str](), len(usable)
+        errors = dict[str, str]()
+        count = len(usable)
         for key in sorted(values.keys() - usable.keys()):
             if (error := _find_validation_error({**usable, key: values[key]})) is None:
                 usable[key] = values[key]
@@ -142,14 +143,16 @@ def validate_cluster_values(values: Mapping[str, object]) -> Settings:
 
 def _merge_by_scope(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
     """Take each setting, and whether it is explicit, from the side that owns it."""
-    fields, explicit = {}, set()
+    fields = {}
+    explicit = set()
     for name, local_value in local:
         if isinstance(local_value, SettingsSection):
             fields[name] = _merge_by_scope(local_value, getattr(cluster, name), f"{prefix}{name}.")
             is_explicit = bool(fields[name].model_fields_set)
         else:
             owner = cluster if f"{prefix}{name}" in cluster_keys() else local
-            fields[name], is_explicit = getattr(owner, name), name in owner.model_fields_set
+            fields[name] = getattr(owner, name)
+            is_explicit = name in owner.model_fields_set
         if is_explicit:
             explicit.add(name)
     return local.model_construct(explicit, **fields)

@@ -107,7 +107,8 @@ def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[Settin
         words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
         types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
         choices = tuple(word for fixed in words for word in fixed)
-        allowed, full_spec = _describe_allowed(spec), {**spec, "$defs": schema.get("$defs", {})}
+        allowed = _describe_allowed(spec)
+        full_spec = {**spec, "$defs": schema.get("$defs", {})}
         yield SettingInfo(f"{prefix}{name}", allowed, default, field.description or "", types, choices, full_spec)
 
 
@@ -138,7 +139,8 @@ def _describe_allowed(spec: dict[str, Any]) -> str:
 
 
 def _describe_range(spec: dict[str, Any]) -> str:
-    low, high = spec.get("minimum"), spec.get("maximum")
+    low = spec.get("minimum")
+    high = spec.get("maximum")
     if low is not None and high is not None:
         return f" from {format_yaml_value(low)} to {format_yaml_value(high)}"
     start = (

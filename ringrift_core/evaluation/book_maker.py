@@ -27,7 +27,8 @@ from ringrift_core.storage import make_folder, write_atomic
 
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
-CHOICES_MIN, CHOICES_MAX = 4, 8
+CHOICES_MIN = 4
+CHOICES_MAX = 8
 IMBALANCE_MAX = 0.3  # see `win_chance_imbalance`
 SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
 BATCH_GAMES = 512  # random games tried at a time
@@ -127,7 +128,8 @@ def main(folder: str, *keys: str) -> None:
         for version in range(1, NEWEST_BOOK + 1):
             openings = list(make_openings(key, OPENINGS, version=version))
             if openings != previous:
-                stem, content = book_stem(str(key), version), format_book(key, version, openings).encode("ascii")
+                stem = book_stem(str(key), version)
+                content = format_book(key, version, openings).encode("ascii")
                 write_atomic(Path(folder) / f"{stem}.txt", content)
                 sys.stdout.write(f'    "{stem}": "{hashlib.sha256(content).hexdigest()}",\n')
             previous = openings

@@ -34,7 +34,8 @@ def block_win_rate_interval(counts: Sequence[int], confidence: float = CONFIDENC
     Student's quantile accounts for the estimated variance.
     """
     effect = design_effect(counts)
-    games, number = len(counts) - 1, float(sum(counts))
+    games = len(counts) - 1
+    number = float(sum(counts))
     mean = float(np.array(counts, np.float64) @ (np.arange(games + 1) / games)) / number
     return wilson_interval(mean, number * games / effect, max(number - 1, 1), confidence)
 
@@ -59,7 +60,8 @@ def design_effect(counts: Sequence[int]) -> float:
     If all games had the same result, the dependence within a block cannot be estimated, and a block counts as one game.
     """
     blocks = np.array(counts, np.float64)
-    games, number = len(blocks) - 1, float(blocks.sum())
+    games = len(blocks) - 1
+    number = float(blocks.sum())
     if games < 1 or number < 1 or blocks.min() < 0:
         raise InvalidArgumentError(f"cannot compute a win rate from the block counts {list(counts)}")
     shares = np.arange(games + 1) / games

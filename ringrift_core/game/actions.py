@@ -123,7 +123,9 @@ class ActionTable:
 
     def encode(self, action: GameAction) -> int:
         """Id of an action; RulesError when the table does not have it."""
-        kind, cell, number = action.kind, action.cell, action.number
+        kind = action.kind
+        cell = action.cell
+        number = action.number
         if kind is ActionKind.RAY:
             if (cell, number) not in self._ray_number:
                 raise RulesError(f"no ray leads from cell {cell} to cell {number}: they are not in a straight line")

@@ -288,7 +288,8 @@ class GameBatch:
         """Overwrite games of this batch with copies of games of another batch of the same configuration."""
         if (other.board, other.variant) != (self.board, self.variant):
             raise RulesError("this batch cannot hold games of another configuration")
-        to, source = self._require_unique_indices(rows), _game_indices(len(other), other_rows)
+        to = self._require_unique_indices(rows)
+        source = _game_indices(len(other), other_rows)
         if len(to) != len(source):
             raise RulesError(f"{len(source)} games cannot overwrite {len(to)}")
         self._states[to] = other.states[source]

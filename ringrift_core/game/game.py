@@ -130,7 +130,8 @@ class Game:
         }
         if self.start_state is not None:
             header["init"] = self.start_state
-        outcome, end = self.outcome, None
+        outcome = self.outcome
+        end = None
         if outcome is not None:
             end = {
                 "r": outcome.reason,
@@ -249,7 +250,8 @@ class Game:
         """Text and ids of every legal ply; during an unfinished ply, only of the plies that complete it."""
         if not self._pending_ids:
             return {format_ply(self._position, ids): ids for ids in iter_legal_plies(self._position)}
-        before, pending = self._position_before_ply(), self._pending_ids
+        before = self._position_before_ply()
+        pending = self._pending_ids
         return {format_ply(before, ids): ids for ids in iter_legal_plies(before) if ids[: len(pending)] == pending}
 
     def legal_plies(self) -> list[str]:

@@ -67,7 +67,10 @@ def build_ray_table(
     An entry is a pair of cells on a common ray; entries are sorted by (source, direction, distance). `start` has the
     first entry of each source and direction.
     """
-    start, to, source, direction = [0], [], [], []
+    start = [0]
+    to = []
+    source = []
+    direction = []
     for i, (x, y) in enumerate(cells):
         for d, (dx, dy) in enumerate(dirs):
             distance = 1

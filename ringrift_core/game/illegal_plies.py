@@ -99,7 +99,8 @@ def _explain_wrong_phase(position: Position, legal: Collection[str], letter: str
 
 
 def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
-    code, count = position.fields[at.CODE + cells[0]], int(rest.rsplit(maxsplit=1)[-1])
+    code = position.fields[at.CODE + cells[0]]
+    count = int(rest.rsplit(maxsplit=1)[-1])
     hand = position.fields[at.HAND + position.fields[at.PLAYER]]
     if at.EMPTY < code <= at.MARKER_LAST or code > at.COLLAPSED:
         content = _describe_cell(position, cells[0])
@@ -115,7 +116,8 @@ def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
 
 def _explain_unusable_stack(position: Position, cell: int) -> str:
     """Why the stack on `cell` may not move or capture now; empty if it may."""
-    code, player = position.fields[at.CODE + cell], position.fields[at.PLAYER]
+    code = position.fields[at.CODE + cell]
+    player = position.fields[at.PLAYER]
     if code != at.STACK + player:
         name = position.board.cell_text[cell]
         return f"{name} holds {_describe_cell(position, cell)}, not a stack that seat {player} controls (R090)"
@@ -140,7 +142,8 @@ def _explain_movement(position: Position, cells: list[int], _rest: str) -> str:
     between = _cells_between(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
-    tall, length = len(rings_at(position.board, position.state, source)), len(between) + 1
+    tall = len(rings_at(position.board, position.state, source))
+    length = len(between) + 1
     if length < tall:
         return f"a stack of height {tall} must move at least {tall} cells, but this move covers only {length} (R091)"
     return _explain_blocked_path(position, [*between, landing])
@@ -160,7 +163,8 @@ def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
     between = _cells_between(position, source, landing)
     if between is None or target not in between:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"
-    rings, targets = rings_at(position.board, position.state, source), rings_at(position.board, position.state, target)
+    rings = rings_at(position.board, position.state, source)
+    targets = rings_at(position.board, position.state, target)
     if not targets:
         name = position.board.cell_text[target]
         return f"{name} holds {_describe_cell(position, target)}, so nothing can be captured there (R101)"
@@ -194,7 +198,8 @@ def _explain_recovery_slide(_position: Position, _cells: list[int], _rest: str) 
 
 
 def _explain_elimination(position: Position, cells: list[int], _rest: str) -> str:
-    name, content = position.board.cell_text[cells[0]], _describe_cell(position, cells[0])
+    name = position.board.cell_text[cells[0]]
+    content = _describe_cell(position, cells[0])
     return f"{name} holds {content}, so it cannot pay the required rings (R122, R145, R100)"
 
 

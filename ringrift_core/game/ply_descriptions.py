@@ -84,7 +84,8 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
     """What the player to move has to do now, given the texts of the legal plies."""
     if not legal:
         return "The game is over."
-    state, letters = game.row, {text.partition(" ")[0] for text in legal}
+    state = game.row
+    letters = {text.partition(" ")[0] for text in legal}
     if state[at.LINE_DUE]:
         return "Choose a stack to pay for the line: it loses its top ring."
     if state[at.REGION_DUE]:

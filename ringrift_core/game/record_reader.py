@@ -100,7 +100,8 @@ def _iter_json_values(text: str) -> Iterator[tuple[int, object]]:
         line += text.count("\n", counted, start)
         value, end = DECODER.raw_decode(text, start)
         yield line, value
-        line, counted = line + text.count("\n", start, end), end
+        line = line + text.count("\n", start, end)
+        counted = end
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,14 +120,17 @@ def parse_header(record: GameRecord) -> RecordHeader:
         raise RulesError("invalid game record: it must be a JSON object")
     if coerce_int(version := record.get("record_version", 1)) != RECORD_VERSION:
         raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN_CHARS_MAX]}: upgrade RingRift")
-    board_type, players, swap = record.get("bd"), coerce_int(record.get("n")), coerce_int(record.get("sw", 0))
+    board_type = record.get("bd")
+    players = coerce_int(record.get("n"))
+    swap = coerce_int(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
         given = (f"{key} {repr(record[key])[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record)
         raise RulesError(
             "invalid game record: it needs bd (board type), n (players) and sw (0 or 1), but has "
             f"{', '.join(given) or 'none of them'}"
         )
-    state, length = record.get("init"), coerce_int(record.get("L"))
+    state = record.get("init")
+    length = coerce_int(record.get("L"))
     if "init" in record and not isinstance(state, dict):
         raise RulesError("invalid game record: init (the starting position) must be a JSON object")
     if length is not None and type(length) is not int:

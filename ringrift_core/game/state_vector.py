@@ -108,7 +108,9 @@ def rings_at(board: Board, vector: StateVector, cell: int) -> str:
 
 def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
     """The state as JSON for game records, without player `p` and phase `f`; flags that are off are absent."""
-    stacks, markers, collapsed = {}, {}, {}
+    stacks = {}
+    markers = {}
+    collapsed = {}
     for cell, code in enumerate(cell_codes(board, vector)):
         if code == at.EMPTY:
             continue
@@ -224,7 +226,8 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
 
 
 def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
-    cell, players = _parse_unoccupied_cell(board, vector, key, text), int(vector[at.SEATS])
+    cell = _parse_unoccupied_cell(board, vector, key, text)
+    players = int(vector[at.SEATS])
     if type(owner) is not int or not 1 <= owner <= players:
         raise RulesError(f"invalid game state: {key!r}: {text} must belong to a seat 1..{players}, not {owner!r}")
     if key == "m":
@@ -235,7 +238,8 @@ def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text
 
 
 def _write_player_and_phase(board: Board, vector: StateVector, state: dict[str, Any]) -> None:
-    player, players = state.get("p", 1), int(vector[at.SEATS])
+    player = state.get("p", 1)
+    players = int(vector[at.SEATS])
     if type(player) is not int or not 1 <= player <= players:
         raise RulesError(f"invalid game state: 'p' must be a seat 1..{players} (the player to move), not {player!r}")
     phase = state.get("f", "rp")
@@ -265,7 +269,8 @@ def _check_ring_counts(board: Board, vector: StateVector, *, complete: bool) -> 
                 f"invalid game state: seat {seat} has {owned} rings on the board and in hand, but each player has "
                 f"only {supply} (R020)"
             )
-        given, counted = int(vector[at.TERRITORY + seat]), cell_codes(board, vector).count(at.COLLAPSED + seat)
+        given = int(vector[at.TERRITORY + seat])
+        counted = cell_codes(board, vector).count(at.COLLAPSED + seat)
         if counted != given:
             raise RulesError(
                 f"invalid game state: the territory count 't' of seat {seat} is {given}, but 'c' lists {counted} "

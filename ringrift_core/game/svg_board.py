@@ -28,7 +28,11 @@ SEAT_COLOURS = {
     3: SeatStyle("#f1cb35", "#735a00", "M0 -9L9 6.5L-9 6.5z", 0),
     4: SeatStyle("#70b4aa", "#1f544c", "M-7 -7L7 -7L7 7L-7 7z", 90),
 }
-PAPER, INK, FAINT, CELL_FILL, CELL_EDGE = "#faf7f2", "#2b2a28", "#8d867c", "#efe8dc", "#cfc4b2"
+PAPER = "#faf7f2"
+INK = "#2b2a28"
+FAINT = "#8d867c"
+CELL_FILL = "#efe8dc"
+CELL_EDGE = "#cfc4b2"
 ACCENT = "#6b4fa0"  # last ply and targets
 UNIT_PX = {"square8": 60.0, "square19": 36.0, "hex8": 34.0, "hexagonal": 20.0}  # side of a square, radius of a hexagon
 MARGIN_PX = 34.0
@@ -73,7 +77,8 @@ def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
 
 def render_svg(game: GameView, *, targets: bool) -> str:
     """The whole picture as one SVG document."""
-    board, title = game.board, _format_status_title(game)
+    board = game.board
+    title = _format_status_title(game)
     view, board_width, board_height = layout_board(board)
     width = board_width + 2 * MARGIN_PX + PANEL_PX
     panel_height = 96.0 * game.variant.players + 40
@@ -152,7 +157,8 @@ def _draw_cells(game: GameView, view: BoardLayout) -> list[str]:
 
 def _draw_coordinates(view: BoardLayout) -> list[str]:
     """Labels with the coordinates: along two sides of a square board, at both ends of each row of a hex board."""
-    board, unit = view.board, view.unit
+    board = view.board
+    unit = view.unit
     size = 11 if unit >= 30 else 9
     parts = [f"<g font-size='{size}' fill='{FAINT}' text-anchor='middle'>"]
     if board.shape.hexagonal:
@@ -178,10 +184,13 @@ def _draw_last_ply(game: GameView, view: BoardLayout) -> list[str]:
     text, ids = shown[-1]
     if view.board.actions.kind(ids[0]) is ActionKind.RAY:
         source, landing = view.board.actions.ray_endpoints(ids[0])
-        (ax, ay), (bx, by) = view.cell_centre(source), view.cell_centre(landing)
+        ax, ay = view.cell_centre(source)
+        bx, by = view.cell_centre(landing)
         length = sqrt((bx - ax) ** 2 + (by - ay) ** 2)
-        back, width = min(0.30 * view.cell_spacing / length, 0.4), view.cell_spacing * 0.075
-        bx, by = bx - (bx - ax) * back, by - (by - ay) * back
+        back = min(0.30 * view.cell_spacing / length, 0.4)
+        width = view.cell_spacing * 0.075
+        bx = bx - (bx - ax) * back
+        by = by - (by - ay) * back
         return [
             _draw_cell_highlight(view, landing),
             f"<line x1='{ax:.1f}' y1='{ay:.1f}' x2='{bx:.1f}' y2='{by:.1f}' stroke='{ACCENT}' "
@@ -227,7 +236,8 @@ def _draw_pieces(game: GameView, view: BoardLayout) -> list[str]:
 
 
 def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
-    style, scale = SEAT_COLOURS[seat], radius / 9
+    style = SEAT_COLOURS[seat]
+    scale = radius / 9
     return (
         f"<path d='{style.marker}' transform='translate({x:.1f} {y:.1f}) scale({scale:.3f})' fill='{style.fill}' "
         f"stroke='{style.edge}' stroke-width='{1.2 / scale:.2f}' stroke-linejoin='round'/>"
@@ -236,8 +246,10 @@ def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
 
 def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
     """A stack of rings seen from the front, labelled with height/cap when it has more than one ring."""
-    (x, y), spacing = view.cell_centre(cell), view.cell_spacing
-    rx, ry = spacing * 0.30, spacing * 0.155
+    x, y = view.cell_centre(cell)
+    spacing = view.cell_spacing
+    rx = spacing * 0.30
+    ry = spacing * 0.155
     thick = spacing * 0.11
     lift = min(spacing * 0.105, spacing * 0.46 / max(len(rings) - 1, 1))
     base = y + lift * (len(rings) - 1) / 2
@@ -263,7 +275,8 @@ def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
 
 def _draw_score_panel(game: GameView, left: float) -> list[str]:
     """Rings in hand, eliminated rings and territory of every seat, and a legend of the symbols."""
-    state, n = game.row, game.variant.players
+    state = game.row
+    n = game.variant.players
     hands, eliminated, territory = (seat_values(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     supply = game.board.shape.rings_per_player
     outcome = game.outcome

@@ -35,7 +35,8 @@ def render_text_board(game: GameView, *, named: bool = False, cell_width: int = 
 
     With `named`, each cell of a hex board has its name below it, or only its x if cells are narrower than usual.
     """
-    board, is_narrow = game.board, cell_width < CELL_WIDTH
+    board = game.board
+    is_narrow = cell_width < CELL_WIDTH
     columns = sorted({x for x, _ in board.cells})
 
     def join_cells(texts: Iterable[object]) -> str:
@@ -68,7 +69,8 @@ def fit_cell_width(game: GameView, columns: int) -> int:
 
 def format_seat_scores(game: GameView) -> list[str]:
     """One line per seat: rings in hand, and eliminated rings and territory next to the numbers needed to win."""
-    state, n = game.row, game.variant.players
+    state = game.row
+    n = game.variant.players
     hands, eliminated, territory = (seat_values(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     lines = []
     for seat in range(1, n + 1):

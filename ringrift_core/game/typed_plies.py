@@ -40,7 +40,8 @@ def match_abbreviation(text: str, legal: Iterable[str]) -> list[str]:
     letter, cells, rings = short.groups()
 
     def fits(ply: str) -> bool:
-        kind, named = ply.partition(" ")[0], re.findall(CELL, ply)
+        kind = ply.partition(" ")[0]
+        named = re.findall(CELL, ply)
         left = named if kind in CELL_LISTS else iter(named)  # an iterator finds the cells only in their order
         is_placed = rings is None or (kind == "P" and ply.endswith(f" {rings}"))
         return letter in {None, kind} and is_placed and all(cell in left for cell in cells.split())

@@ -68,7 +68,8 @@ def run_net_size_contest(
 
 def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
     """A match's callback that keeps the run's priority on its GPU: the loop waits for the result."""
-    lease, check = GpuPriorityLease(), make_raise_if_stopped(stopped)
+    lease = GpuPriorityLease()
+    check = make_raise_if_stopped(stopped)
 
     def beat() -> None:
         check()
@@ -121,7 +122,8 @@ class ContestReportRelay:
     def __init__(self, emit: EmitReport, number: int) -> None:
         self.done_report: dict[str, object] = {}
         self.stopped = False
-        self._emit, self._number = emit, number
+        self._emit = emit
+        self._number = number
 
     def __call__(self, report: dict[str, object]) -> None:
         """Handle a report of the training run."""

@@ -40,12 +40,15 @@ class DilocoCoordinator:
         """`report` takes the name of an event and its values."""
         self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
         self._closed_file = self._folder / round_files.CLOSED_FILE
-        self._trainer, self._rank, self._report = trainer, rank, report
+        self._trainer = trainer
+        self._rank = rank
+        self._report = report
         self._merger = DeltaMerger()
         self._validators = defaultdict[str, DeltaValidator](DeltaValidator)  # by helper
         self._open_round: round_files.RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
-        self._steps_made, self._timed_from = 0, 0.0
+        self._steps_made = 0
+        self._timed_from = 0.0
 
     def after_step(self) -> None:
         """Call this on all ranks after each step; it may change the trainer's weights and raise its step."""
@@ -68,7 +71,9 @@ class DilocoCoordinator:
         return (monotonic() - self._timed_from) / (self._steps_made - 1)
 
     def _merge_and_advance(self) -> None:
-        weights, steps, helpers = self._trainer.flat_weights(), 0, 0
+        weights = self._trainer.flat_weights()
+        steps = 0
+        helpers = 0
         if self._rank.is_main:
             claimed = self._closed_file.replace(self._folder / CLAIMED_FILE)  # the node may write the next at any time
             closed = round_files.RoundDeliveries.model_validate_json(
@@ -78,7 +83,8 @@ class DilocoCoordinator:
             if self._open_round is not None:
                 own = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
                 deltas = [*self._read_valid_deltas(closed, self._open_round, own)]
-                weights, steps = self._start + self._merger.merge([own, *deltas]), sum(it.steps for it in deltas)
+                weights = self._start + self._merger.merge([own, *deltas])
+                steps = sum(it.steps for it in deltas)
         if steps := int(broadcast_tensor(torch.tensor(steps))):
             self._trainer.load_flat_weights(broadcast_tensor(weights))
             self._trainer.step_number += min(steps, self._steps_left)

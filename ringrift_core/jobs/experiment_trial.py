@@ -64,7 +64,8 @@ def _train_arm_nets(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callab
                 name = f"variant {arm}" if arm else "the base"
                 emit(_progress_report(spec, stage + step / steps, f"training {name}, step {step} of {steps}"))
 
-    diverged, window = [], None
+    diverged = []
+    window = None
     # The longest run chooses the window: the node has fetched the shards for that one.
     longest_first = sorted(enumerate(spec.runs), key=lambda arm: -arm[1].steps * arm[1].batch)
     for stage, (arm, run) in enumerate(longest_first):
@@ -96,7 +97,8 @@ def _play_variant_vs_base(
         check()
         lease.renew()  # the experiment is charged for the whole GPU, so selfplay yields it
 
-    players, counts = [variant, *[base] * (key.players - 1)], np.zeros(key.players + 1, np.int64)
+    players = [variant, *[base] * (key.players - 1)]
+    counts = np.zeros(key.players + 1, np.int64)
     for first in range(0, spec.blocks, CHUNK_BLOCKS):
         text = f"playing variant {arm}, {first * key.players} of {spec.blocks * key.players} games finished"
         emit(_progress_report(spec, len(spec.runs) + arm - 1 + first / spec.blocks, text))

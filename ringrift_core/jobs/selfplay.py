@@ -71,7 +71,8 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
             players = [model.sha256 for model in models]
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(claim_unfinished(unfinished_dir, key, players, datetime.now(UTC).timestamp()))
-        reported, pause = monotonic(), SelfplayPauser()
+        reported = monotonic()
+        pause = SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
         for games in pause.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
@@ -124,7 +125,8 @@ def make_concurrency_tuner(
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net evaluates the positions."""
     cheap, share = spec.playout_cap
-    version, sims = spec.search_version, spec.sims
+    version = spec.search_version
+    sims = spec.sims
     search = selfplay_search_settings(version, sims, spec.target_weight) if by_net else GumbelSettings()
     return SelfplaySettings(
         sims=sims,
@@ -203,7 +205,8 @@ class ShardWriter:
     def pack_spool_if_due(self, *, force: bool = False) -> None:
         """Pack the spool, if there is one and it is due."""
         if self._spec.spool is not None:
-            now, interval_s = datetime.now(UTC).timestamp(), self._spec.pack_seconds or PACK_S
+            now = datetime.now(UTC).timestamp()
+            interval_s = self._spec.pack_seconds or PACK_S
             for path in pack_spool(self._spec.spool, self._spec.out, now, force=force, interval_s=interval_s):
                 self._report_shard(path)
 
@@ -221,7 +224,8 @@ class ShardWriter:
         )
 
     def _write_shard(self, games: list[PlayedGame]) -> None:
-        header, spool = self.shard_header(), self._spec.spool
+        header = self.shard_header()
+        spool = self._spec.spool
         with nullcontext() if spool is None else lock_spool(spool):
             path = write_shard(spool or self._spec.out, games, header)
             manifest = read_manifest(path)

@@ -90,7 +90,9 @@ class TrainingSession:
     """One training run; the constructor commits its window, or reads the one committed before."""
 
     def __init__(self, spec: TrainingSpec, rank: Rank, emit: EmitReport, given: ReplayWindow | None = None) -> None:
-        self._spec, self._rank, self._emit = spec, rank, emit
+        self._spec = spec
+        self._rank = rank
+        self._emit = emit
         self._key = ConfigKey.parse(spec.game)
         self._device = rank_device(spec)
         self._store = ShardReader(spec.data)
@@ -100,7 +102,8 @@ class TrainingSession:
 
     def prepare(self) -> None:
         """Prepare the run, and load the last saved state if its folder has one."""
-        spec, rank = self._spec, self._rank
+        spec = self._spec
+        rank = self._rank
         self._identity = self._write_or_check_run_json()
         self._steps = self._plan_steps(self._window)
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
@@ -136,7 +139,8 @@ class TrainingSession:
 
     def _tune_precision_threads(self) -> TunedSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
-        spec, rank = self._spec, self._rank.local_rank
+        spec = self._spec
+        rank = self._rank.local_rank
         if not rank.is_main:
             self._barrier()
         sample = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
@@ -176,12 +180,16 @@ class TrainingSession:
 
     def _run_steps(self, batches: Iterator[Batch], metrics: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
-        trainer, vote = self.trainer, CollectiveStopVote(self._rank)
-        reported, since = monotonic(), trainer.step_number
-        logged, logged_step = reported, since
+        trainer = self.trainer
+        vote = CollectiveStopVote(self._rank)
+        reported = monotonic()
+        since = trainer.step_number
+        logged = reported
+        logged_step = since
         pending: list[Losses] = []
         self.report("device", device=trainer.device_name)
-        shared, every = self._spec.rounds, self._spec.save_every
+        shared = self._spec.rounds
+        every = self._spec.save_every
         rounds = None if shared is None else DilocoCoordinator(shared, trainer, self._rank, self.report)
         speed = None if self._spec.group is None else StepRateReporter(self.report)
         while (before := trainer.step_number) < self._steps:
@@ -202,11 +210,13 @@ class TrainingSession:
                     epoch = self._stream.cursor.epoch
                     numbers = {"learning_rate": trainer.learning_rate, "epoch": epoch, "rows_per_s": rate}
                     metrics.write(step, "train", means | numbers, datetime.now(UTC).timestamp())
-                logged, logged_step = monotonic(), step
+                logged = monotonic()
+                logged_step = step
                 if monotonic() - reported >= REPORT_EVERY_S:
                     rate = (step - since) * self._spec.batch / (monotonic() - reported)
                     self.report("progress", **means, samples_per_s=round(rate, 1))
-                    reported, since = monotonic(), step
+                    reported = monotonic()
+                    since = step
             if saving:
                 self._save_state()
             if stopping:
@@ -225,7 +235,8 @@ class TrainingSession:
         assert metrics is not None
         if validation:
             metrics.write(self._steps, "validation", validation)
-        net, metadata = self.trainer.average, self._candidate_metadata(validation)
+        net = self.trainer.average
+        metadata = self._candidate_metadata(validation)
         sha256 = save_checkpoint(self._spec.out / layout.CANDIDATE_FILE, net, metadata)
         self._register_candidate(metadata, net.arch.name, sha256)
 
@@ -290,9 +301,12 @@ class TrainingSession:
         """The window in the run's folder, or a new one, which is written only if it has enough samples."""
         path = self._spec.out / layout.WINDOW_FILE
         if self._rank.is_main and not exists(self._spec.out / layout.RUN_FILE):
-            hours, selector = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
+            hours = self._spec.max_age_hours
+            selector = ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
-            past, cores, now = parent_data_totals(self._parent), self._spec.threads, datetime.now(UTC)
+            past = parent_data_totals(self._parent)
+            cores = self._spec.threads
+            now = datetime.now(UTC)
             window = given or build_replay_window(self._store, self._key, now, age_max, selector, past, cores)
             self._plan_steps(window)
             next(self._make_sample_stream(window).batches())
@@ -384,7 +398,8 @@ class TrainingSession:
 
     def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
-        size, parent = self._spec.size, self._parent
+        size = self._spec.size
+        parent = self._parent
         version = self._spec.net_version or layout.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
@@ -394,7 +409,9 @@ class TrainingSession:
             return net if size is None else grow_net(net, size)
 
     def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
-        spec, window, parent = self._spec, self._window, self._parent
+        spec = self._spec
+        window = self._window
+        parent = self._parent
         samples = self._steps * spec.batch
         before = spent_sample_budget(lineage_samples_trained(parent), self._samples_generated(window), spec.passes)
         return CheckpointMetadata(

@@ -48,7 +48,8 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
     )
     named = (request.candidate, request.champion, *request.anchors)
     nets = {path.stem: path for path in named if path is not None and path.exists()}
-    checked, fault = 0, ""
+    checked = 0
+    fault = ""
     try:
         matches = verify_gauntlet(requested, request.out, spec.result)
         checkers = DecisionCheckerCache(key, nets, request.sims, request.search, make_raise_if_stopped(stopped))
@@ -73,7 +74,8 @@ def make_decision_checker(
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
     """
     device = choose_device("auto")
-    exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
+    exact = make_evaluator(net, device, deterministic=True)
+    rounded = NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
     noisy = make_search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search, options)
     checkers = [make_search_checker(faster, sims, search, options), make_search_checker(slower, sims, search, options)]

@@ -191,7 +191,8 @@ class PolicyHead(nn.Module):
 
     def __init__(self, board: Board, channels: int) -> None:
         super().__init__()
-        first, axes = board.actions.first, len(board.axes)
+        first = board.actions.first
+        axes = len(board.axes)
         self.planes = at.PLACE_MAX + 2 * axes + 1 + at.REGION_COLOURS
         self.cells = board.cell_count
         self.ray_first = first[ActionKind.RAY]
@@ -265,7 +266,8 @@ class Net(nn.Module):
         self.key = key
         self.arch = NetArch.parse(arch, version)
         board = Board.of(key.board_type)
-        channels, players = self.arch.channels, key.players
+        channels = self.arch.channels
+        players = key.players
         rings = board.shape.rings_per_player
         scales = input_features.count_field_divisors(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
         self.grid = BoardGrid(board)

@@ -47,8 +47,10 @@ def inference_multiplications(game: str, size: str) -> float:
 @lru_cache
 def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LinearLayerShape, ...]:
     """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
-    key, arch = ConfigKey.parse(game), NetArch.parse(size, version)
-    shape, channels = geo.SHAPES[key.board_type], arch.channels
+    key = ConfigKey.parse(game)
+    arch = NetArch.parse(size, version)
+    shape = geo.SHAPES[key.board_type]
+    channels = arch.channels
     cells = len(geo.list_cells(shape))
     directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)
     planes = at.PLACE_MAX + 2 * len(axes) + 1 + at.REGION_COLOURS

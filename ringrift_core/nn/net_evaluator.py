@@ -115,7 +115,8 @@ class NetEvaluator:
 
     def enable_compilation(self) -> None:
         """Use a compiled net from now on; the next call of `evaluate` compiles it."""
-        self.compiled, self._gpu_backend = True, None
+        self.compiled = True
+        self._gpu_backend = None
 
     def load_weights(self, net: Net, dtype: torch.dtype) -> None:
         """Continue with another net; InvalidArgumentError unless it has the same game, size and version.
@@ -129,7 +130,8 @@ class NetEvaluator:
             )
         if dtype != self.dtype:
             self.release_gpu_memory()
-        self.net, self.dtype = net, dtype
+        self.net = net
+        self.dtype = dtype
         if self.device.type == CPU:
             self._build_backend()
         elif self._gpu_backend is not None and hasattr(self._gpu_backend, "load_weights"):

@@ -28,7 +28,8 @@ def require_finite_outputs(path: Path, net: Net) -> None:
 
 def _build_probe_inputs(board: Board, field_max: torch.Tensor) -> NetInputs:
     full = torch.arange(board.cell_count) % (field_max[:, None] + 1)
-    ids, first = torch.arange(board.actions.size, dtype=torch.int32).repeat(2), board.actions.first
+    ids = torch.arange(board.actions.size, dtype=torch.int32).repeat(2)
+    first = board.actions.first
     no_members = torch.zeros(0, dtype=torch.int64)
     return NetInputs(
         cells=torch.stack([torch.zeros_like(full), full]).to(torch.int8),

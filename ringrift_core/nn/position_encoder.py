@@ -38,7 +38,8 @@ class PositionEncoder:
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `NetInputs` as arrays."""
-        rows, ids = positions.rows, positions.legal.ids
+        rows = positions.rows
+        ids = positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
         encode.observe_states(self._g, *(jit.as_kernel_arg(array) for array in (positions.states, rows, cells, values)))
@@ -60,7 +61,8 @@ class PositionEncoder:
     def _line_and_region_cells(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
         legal = positions.legal
         while True:
-            of, cells = np.empty(self._capacity, np.int32), np.empty(self._capacity, np.int32)
+            of = np.empty(self._capacity, np.int32)
+            cells = np.empty(self._capacity, np.int32)
             arrays = (positions.states, positions.rows, self._w, legal.offsets, legal.ids, of, cells)
             count = encode.list_action_cells(self._g, *(jit.as_kernel_arg(array) for array in arrays))
             if count <= self._capacity:

@@ -49,7 +49,8 @@ def adapt_net_to_game(net: Net, key: ConfigKey) -> Net:
     """
     if Board.of(key.board_type).shape.hexagonal != net.grid.hexagonal:
         raise InvalidArgumentError(f"a net for {net.key} cannot be adapted to {key}: the board has a different shape")
-    new, known = Net(key, net.arch.name, net.arch.version), net.key.players
+    new = Net(key, net.arch.name, net.arch.version)
+    known = net.key.players
     weights = net.state_dict()
     seats = [min(seat, known - 1) for seat in range(key.players)]
     plane_names = input_features.CELL_INPUTS[net.arch.version].names
@@ -87,7 +88,8 @@ def upgrade_net_version(net: Net, version: int) -> Net:
     if net.arch.version >= version:
         return net
     converted = Net(net.key, net.arch.name, version)
-    old, units = net.state_dict(), net.arch.value_hidden_width
+    old = net.state_dict()
+    units = net.arch.value_hidden_width
     # relu(x) = (leaky(x) + LEAKY_SLOPE * leaky(-x)) / (1 - LEAKY_SLOPE^2), so each value unit becomes a pair
     for name in ("hidden.weight", "hidden.bias"):
         added = converted.get_parameter(name)[2 * units :]
@@ -104,7 +106,8 @@ def upgrade_net_version(net: Net, version: int) -> Net:
 @torch.no_grad()
 def grow_net(net: Net, arch: str) -> Net:
     """A larger net that plays like this one; this net for the same size, InvalidArgumentError for a smaller one."""
-    old, size = net.arch, NetArch.parse(arch).name
+    old = net.arch
+    size = NetArch.parse(arch).name
     if size == old.name:
         return net
     if not can_grow(old.name, size):

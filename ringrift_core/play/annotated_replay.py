@@ -63,13 +63,17 @@ class GameReplay:
             self.choices.append(UnforcedDecision(len(self.plies), action_id, findings))
         self._findings = self._findings or findings
         game = self.game
-        seat, phase, turn = game.player, game.phase, game.turn
+        seat = game.player
+        phase = game.phase
+        turn = game.turn
         game.decide_legal(action_id)
         after = game.row
         self._is_mid_ply = bool(after[at.PLY] == self._state[at.PLY])
         if self._is_mid_ply:
             return
-        text, found, before = game.plies[-1], self._findings, self._state
+        text = game.plies[-1]
+        found = self._findings
+        before = self._state
         ply = api.PlyDetails(
             seat=seat,
             phase=PHASES[phase],
@@ -85,7 +89,8 @@ class GameReplay:
             forced=not self.choices or self.choices[-1].ply != len(self.plies),
         )
         self.plies.append(ply)
-        self._state, self._findings = after, None
+        self._state = after
+        self._findings = None
 
     def play_forced(self) -> None:
         """Play forced decisions up to the next choice or the end."""
@@ -107,7 +112,8 @@ class GameReplay:
             self.plies.pop()
         while self.choices and self.choices[-1].ply >= plies:
             self.choices.pop()
-        self._state, self._findings = self.game.row, None
+        self._state = self.game.row
+        self._findings = None
 
     def replay_decisions(
         self, decisions: Iterable[int], findings: Mapping[int, SearchSummary], *, complete: bool, plies: float = inf
@@ -139,7 +145,8 @@ def encode_cell(board: Board, state: StateVector, cell: int) -> str:
 
 def changed_cells(board: Board, before: StateVector, after: StateVector) -> dict[int, str]:
     """The new states of the cells that differ."""
-    count, first = board.cell_count, at.CODE + 1
+    count = board.cell_count
+    first = at.CODE + 1
     codes = before[first - 1 : first - 1 + count] != after[first - 1 : first - 1 + count]
     stacks = before[first + count : first + 5 * count] != after[first + count : first + 5 * count]
     differ = codes | stacks.reshape(4, count).any(axis=0)
@@ -225,7 +232,8 @@ def build_board_shape(board: Board) -> api.BoardShape:
 
 def game_rule_thresholds(game: Game) -> api.GameLimits:
     """What a seat begins with and what it needs to win."""
-    board, players = game.board, game.variant.players
+    board = game.board
+    players = game.variant.players
     return api.GameLimits(
         rings=board.shape.rings_per_player,
         eliminated=board.rings_to_win(players),

@@ -52,7 +52,8 @@ def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
     """The first differences between the games of each block, where the new net won the first of the two."""
     for first in range(0, len(match.games), match.players):
         for won, lost in permutations(range(first, first + match.players), 2):
-            a, b = match.games[won], match.games[lost]
+            a = match.games[won]
+            b = match.games[lost]
             pairs = enumerate(zip(a.decisions, b.decisions, strict=False))
             at = next((i for i, (x, y) in pairs if x != y), None)
             if at is not None and a.winner == NEW:
@@ -61,7 +62,8 @@ def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
 
 def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
     """Whether the new net is to move in the game that it won, and a net that lost in the other."""
-    won, lost = match.games[split.won], match.games[split.lost]
+    won = match.games[split.won]
+    lost = match.games[split.lost]
     replay = GameReplay(match.config_key)
     replay.replay_decisions(won.decisions[: split.at], {}, complete=True)
     agent = replay.game.agent_of_seat[replay.game.player - 1]
@@ -79,7 +81,8 @@ def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -
     new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
     players = NEW, agent_to_match_player(games[split.lost], old.agent, match.players)
     names = [api.short_player_name(match.agents[player].name) for player in players]
-    game_id, says = f"{stem}.{split.won}", f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
+    game_id = f"{stem}.{split.won}"
+    says = f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
     return api.DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
 
 
@@ -95,8 +98,11 @@ def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _Re
     """The ply that the decision number `at` begins."""
     replay = GameReplay(match.config_key)
     replay.replay_decisions(decisions[:at], {}, complete=True)
-    game, number, state = replay.game, len(replay.plies), replay.game.row
-    seat, agent = game.player, game.agent_of_seat[game.player - 1]
+    game = replay.game
+    number = len(replay.plies)
+    state = replay.game.row
+    seat = game.player
+    agent = game.agent_of_seat[game.player - 1]
     replay.replay_decisions(decisions[at:], {}, complete=True, plies=number + 1)
     text = replay.plies[number].text
     choice = api.NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)

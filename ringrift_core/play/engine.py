@@ -123,7 +123,8 @@ class PlayEngine:
         search = create_search(first.board, first.variant.players, slots, SETTINGS)
         for begin in range(0, len(positions), slots):
             part = positions[begin : begin + slots]
-            states, seeds = np.stack([it.state for it in part]), np.ones(len(part), np.int64)
+            states = np.stack([it.state for it in part])
+            seeds = np.ones(len(part), np.int64)
             roots = SearchLimit(sims).run_search(search, evaluator, np.arange(len(part)), states, seeds)
             yield from (_build_analysis(search, roots, slot, it) for slot, it in enumerate(part))
 
@@ -157,7 +158,8 @@ class PlayEngine:
 def _build_analysis(
     search: BatchedSearch, roots: RootResults, slot: int, position: PositionSnapshot
 ) -> PositionAnalysis:
-    ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
+    ids = roots.legal[slot].tolist()
+    best = int(roots.best[slot])
     branches = search.root_branches(slot)
     chosen = branches.get(best)
     return PositionAnalysis(

@@ -72,7 +72,8 @@ class GameArchive:
     def list_games(self, query: GamesQuery) -> api.GamesResponse:
         """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
         rows: list[GameRow] = []
-        end, unread = "", FILES_READ_MAX
+        end = ""
+        unread = FILES_READ_MAX
         for source in sorted(self._iter_source_files(query), key=lambda it: -it.at):
             if query.after is not None and source.at > query.after[0]:
                 continue
@@ -208,7 +209,8 @@ class GameArchive:
 
     def _replay_file(self, path: Path) -> tuple[GameMetadata, GameReplay]:
         """A game in its own file; one that was replayed before is only continued."""
-        at, game = _mtime(path), read_game(path)
+        at = _mtime(path)
+        game = read_game(path)
         replay = self._replays.pop(path.name, None)
         if replay is None or tuple(it.id for it in replay.choices) != game.choices[: len(replay.choices)]:
             replay = GameReplay(game.config_key)
@@ -220,10 +222,12 @@ class GameArchive:
         return _verify_replay(meta, replay, None if game.end is None else game.end.plies)
 
     def _replay_from_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at, match = _mtime(path), read_match(path)
+        at = _mtime(path)
+        match = read_match(path)
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        played, replay = match.games[number], GameReplay(match.config_key)
+        played = match.games[number]
+        replay = GameReplay(match.config_key)
         replay.replay_decisions(played.decisions, {}, complete=True)
         source = GameSourceFile(at, path, match.config_key, GameArchive._list_match_games)
         return _verify_replay(self._match_game_metadata(match, number, source), replay, played.plies)
@@ -242,10 +246,12 @@ class GameArchive:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
     def _replay_from_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at, shard = _mtime(path.with_suffix(MANIFEST_SUFFIX)), read_shard(path)
+        at = _mtime(path.with_suffix(MANIFEST_SUFFIX))
+        shard = read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        header, columns = shard.manifest.header, shard.columns
+        header = shard.manifest.header
+        columns = shard.columns
         first = int(columns.counts[:number].sum())
         chosen = slice(first, first + int(columns.counts[number]))
         full = np.flatnonzero(columns.flags[chosen] & FULL)
@@ -273,7 +279,8 @@ class GameArchive:
         )
 
     def _match_game_metadata(self, match: StoredMatch, number: int, source: GameSourceFile) -> GameMetadata:
-        game, players = match.games[number], match.players
+        game = match.games[number]
+        players = match.players
         return GameMetadata(
             id=f"{source.path.stem}.{number}",
             game=match.config_key,
@@ -288,7 +295,8 @@ class GameArchive:
         )
 
     def _shard_game_metadata(self, shard: Shard, number: int, at: float) -> GameMetadata:
-        columns, manifest = shard.columns, shard.manifest
+        columns = shard.columns
+        manifest = shard.manifest
         return GameMetadata(
             id=f"{manifest.stem}.{number}",
             game=str(manifest.header.config_key),
@@ -337,7 +345,8 @@ def agent_seat_info(agent: MatchAgent) -> api.SeatInfo:
 
 
 def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[api.SeatInfo, ...]:
-    sims, search = manifest.header.search.get("sims"), manifest.header.search.get("search_version")
+    sims = manifest.header.search.get("sims")
+    search = manifest.header.search.get("search_version")
     table = manifest.header.players
     versions = [NET.fullmatch(player.name) for player in table]
     return tuple(
@@ -377,10 +386,12 @@ def _upset_score(chances: Iterable[float]) -> int | None:
 
 def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
     """The metadata, updated from the replay; StorageError if the game ends otherwise than recorded."""
-    outcome, agents = replay.game.outcome, replay.game.agent_of_seat
+    outcome = replay.game.outcome
+    agents = replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
     if outcome is None and meta.reason == api.RESIGNED:
-        winner, reason = meta.winner, meta.reason
+        winner = meta.winner
+        reason = meta.reason
     if plies is not None and (winner, reason, len(replay.plies)) != (meta.winner, meta.reason, plies):
         raise StorageError(f"invalid record: when replayed, game {meta.id} does not end as recorded")
     update = {

@@ -81,7 +81,8 @@ def review_game(
 
 def list_unforced_plies(key: str, plies: Sequence[str]) -> tuple[list[UnforcedPly], Game]:
     """The plies of a game that were not forced, and its last position."""
-    game, choices = Game.start(key), []
+    game = Game.start(key)
+    choices = []
     for number, text in enumerate(plies):
         if len(game.legal_decisions()) > 1:
             choices.append(UnforcedPly(number, text, GameReplay(game).game))
@@ -154,7 +155,8 @@ def _find_mistakes_by_playout(
     unsure: Sequence[EvaluatedPly], engine: PlayEngine, games: int, report: ProgressCallback
 ) -> list[Mistake]:
     def shares(step: EvaluatedPly, count: int) -> list[float]:
-        start, texts = step.played.before, (step.played.text, step.best[0].text)
+        start = step.played.before
+        texts = (step.played.text, step.best[0].text)
         agent = PositionSnapshot.from_game(start).agent_to_move
         return [engine.playout_win_rate(game_after_plies(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
 

@@ -47,7 +47,8 @@ class LessonAttempt:
         """Play a ply and the forced ones after it; RulesError if it is illegal, PreconditionError after the end."""
         if self.verdict != "open":
             raise PreconditionError("this attempt has ended; start the lesson again")
-        solutions, number = self.solutions, len(self.replay.plies)
+        solutions = self.solutions
+        number = len(self.replay.plies)
         self.replay.play_ply(text)
         self.replay.play_forced()
         if self.replay.plies[number].text not in solutions:
@@ -64,7 +65,8 @@ def replay_lesson_attempt(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     for text in plies:
         attempt.play(text)
     game = attempt.replay.game
-    board, state = game.board, game.row
+    board = game.board
+    state = game.row
     legal = game.legal_plies() if attempt.verdict == "open" else []
     return LessonState(
         board=annotated_replay.build_board_shape(board),

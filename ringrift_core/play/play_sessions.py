@@ -220,7 +220,8 @@ class PlaySessions:
         with self._lock:
             if session.id not in self._sessions or not session.is_computer_turn:
                 return
-            player, changes = session.player_to_move, session.changes
+            player = session.player_to_move
+            changes = session.changes
             position = PositionSnapshot.from_game(session.replay.game)
         try:
             move = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds)
@@ -313,7 +314,8 @@ class PlaySessions:
 def session_to_game_file(session: PlaySession) -> dict[str, object]:
     """A finished game as its file has it."""
     assert session.result is not None, "only finished games are saved"
-    replay, (winner, reason) = session.replay, session.result
+    replay = session.replay
+    winner, reason = session.result
     findings = {number: it.findings.model_dump() for number, it in enumerate(replay.choices) if it.findings is not None}
     return {
         "form": game_file.GAME_FORMAT,

@@ -54,7 +54,8 @@ def find_puzzles(
 
 def win_chance_by_ply(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
     """The chance of the player to move after each legal ply."""
-    legal, agent = game.legal_plies(), PositionSnapshot.from_game(game).agent_to_move
+    legal = game.legal_plies()
+    agent = PositionSnapshot.from_game(game).agent_to_move
     values = review.estimate_win_chances([review.game_after_plies(game, [text]) for text in legal], engine, sims)
     return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
 
@@ -74,8 +75,10 @@ def _has_single_winning_ply(chances: Iterable[float], slack: float = 0.0) -> boo
 def _build_puzzle(
     played: review.UnforcedPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
 ) -> Puzzle:
-    game, solution = played.before, max(chances, key=chances.__getitem__)
-    (decision,), solved = game.ids_of(solution), review.game_after_plies(game, [solution])
+    game = played.before
+    solution = max(chances, key=chances.__getitem__)
+    (decision,) = game.ids_of(solution)
+    solved = review.game_after_plies(game, [solution])
     line = [] if solved.over else next(engine.analyse([PositionSnapshot.from_game(solved)], sims)).line
     return Puzzle(
         ply=played.number,

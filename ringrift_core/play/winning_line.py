@@ -30,7 +30,8 @@ def extend_winning_line(root: GameBatch, branch: RootBranch) -> list[int]:
 
 def _find_winning_step(game: GameBatch) -> tuple[int, GameBatch] | None:
     """A decision that keeps the mover's win within this turn, and the game after it."""
-    board, players = game.board, game.variant.players
+    board = game.board
+    players = game.variant.players
     effort_max = EFFORT_MAX * MID_TURN_FACTOR // (1 if board.cell_count <= CELLS else LARGE_BOARD_DIVISOR)
     if not can_win_this_turn(board, players, game.states, effort_max)[0]:
         return None

@@ -151,7 +151,8 @@ def load_agent(
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
     named = _load_searchable_evaluator(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
-    label, settings = _player_label(named, str(number), options), parse_search_options(options, search)
+    label = _player_label(named, str(number), options)
+    settings = parse_search_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:

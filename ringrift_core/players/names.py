@@ -160,7 +160,8 @@ def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
         option = re.sub(" ?= ?", "=", normalize_keyword(match[2]))
         if OPTION.fullmatch(option) is None or os.path.isfile(text):  # unlike Path, it does not raise for long names
             break
-        text, options = match[1].rstrip(), (option, *options)
+        text = match[1].rstrip()
+        options = (option, *options)
     return text, options
 
 

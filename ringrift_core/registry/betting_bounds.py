@@ -23,7 +23,8 @@ BISECTION_STEPS = 40  # when a bound is computed
 
 def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatArray:
     """The change of the logarithm of the capital by one score, [..., stakes]; 0 < claimed < 1, 0 <= scores <= 1."""
-    claimed, scores = np.asarray(claimed, np.float64), np.asarray(scores, np.float64)
+    claimed = np.asarray(claimed, np.float64)
+    scores = np.asarray(scores, np.float64)
     gain = (claimed - scores) / (1 - claimed)
     factors: FloatArray = np.log1p(gain[..., None] * STAKES)
     return factors
@@ -51,9 +52,11 @@ def mean_lower_bound(counts: npt.ArrayLike, alpha: float) -> FloatArray:
     """
     counts = np.asarray(counts, np.float64)
     lost = 1 - np.arange(counts.shape[-1]) / (counts.shape[-1] - 1)  # 1 - x; its upper bound gives the result
-    low, high = np.zeros(counts.shape[:-1]), np.ones(counts.shape[:-1])
+    low = np.zeros(counts.shape[:-1])
+    high = np.ones(counts.shape[:-1])
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         refuted = log_e_value(log_betting_capital(middle[..., None], lost, counts)) >= -math.log(alpha)
-        low, high = np.where(refuted, low, middle), np.where(refuted, middle, high)
+        low = np.where(refuted, low, middle)
+        high = np.where(refuted, middle, high)
     return 1 - high

@@ -142,7 +142,8 @@ def estimated_drop_elo(scores: CanaryScores, most: float) -> float | None:
     """The drop in Elo that explains the mean score, within -most .. most; None without observations."""
     if not len(scores.scores):
         return None
-    low, high = -most, most
+    low = -most
+    high = most
     while high - low > 0.1:
         middle = (low + high) / 2
         is_too_small = win_rate_after_drop(scores.expected, middle).mean() > scores.scores.mean()

@@ -14,7 +14,8 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     if problem is not None:
         return (Finding(Fault.DAMAGED_INDEX, index.path, problem),)
     with index.read_transaction() as tables:
-        versions, pending = tables.versions(), tables.pending_installs()
+        versions = tables.versions()
+        pending = tables.pending_installs()
     found = [
         Finding(Fault.UNFINISHED_INSTALL, files.canonical_path(install.key), "reinstall the version, or call repair()")
         for install in pending
@@ -29,7 +30,8 @@ def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
 
 def _check_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
     for sha256 in sorted(known):
-        path, digest = files.blob_path(sha256), file_sha256(files.blob_path(sha256))
+        path = files.blob_path(sha256)
+        digest = file_sha256(files.blob_path(sha256))
         if digest is None:
             yield Finding(Fault.MISSING_BLOB, path, "register the net again from another copy")
         elif digest != sha256:
@@ -40,7 +42,8 @@ def _check_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
 
 
 def _check_production_file(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
-    canonical, link = files.canonical_path(key), files.best_symlink_path(key)
+    canonical = files.canonical_path(key)
+    link = files.best_symlink_path(key)
     present = file_sha256(canonical)
     if present != production:
         if present is None:

@@ -88,7 +88,8 @@ class ModelFiles:
 
     def _back_up_canonical(self, key: ConfigKey) -> None:
         """Give the canonical file, which is about to be replaced, its second name as the backup."""
-        canonical, backup = self.canonical_path(key), self.backup_path(key)
+        canonical = self.canonical_path(key)
+        backup = self.backup_path(key)
         if not exists(canonical):
             return
         make_folder(self.backups)

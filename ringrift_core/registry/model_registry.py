@@ -353,7 +353,8 @@ class ModelRegistry:
 
     def _apply_install(self, tables: RegistryTables, install: PendingInstall) -> None:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""
-        key, sha256 = install.key, install.sha256
+        key = install.key
+        sha256 = install.sha256
         content = self._files.read_blob(sha256)
         if not file_content_equals(
             self._files.canonical_path(key), content
@@ -387,7 +388,8 @@ class ModelRegistry:
             yield f"indexed {path.stem[:16]} as {version.key} version {version.version}"
 
     def _repair_production(self, tables: RegistryTables, key: ConfigKey, now: datetime) -> Iterator[str]:
-        production, present = tables.production_version(key), file_sha256(self._files.canonical_path(key))
+        production = tables.production_version(key)
+        present = file_sha256(self._files.canonical_path(key))
         if production is None and present is not None:
             production = tables.find_by_digest(present)
             if production is None or production.key != key:
@@ -396,7 +398,8 @@ class ModelRegistry:
             yield f"marked {key} version {production.version} as in production, because the canonical file contains it"
         if production is None:
             return
-        blob, sha256 = self._files.blob_path(production.sha256), production.sha256
+        blob = self._files.blob_path(production.sha256)
+        sha256 = production.sha256
         if file_sha256(blob) != sha256 and present == sha256:
             self._files.add_blob(sha256, read_bounded(self._files.canonical_path(key), SIZE_MAX))
             yield f"recreated {blob.name} from the canonical file"
@@ -430,7 +433,8 @@ def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tu
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
-    net, header = checkpoint.net, checkpoint.head
+    net = checkpoint.net
+    header = checkpoint.head
     require_finite_outputs(path, net)
     standard = content if checkpoint.is_standard else encode_checkpoint(path, net, header)
     return CheckpointDescription(net.key, net.arch.name, header, net.arch.version), standard
@@ -439,7 +443,8 @@ def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tu
 def _build_model_version(
     tables: RegistryTables, described: CheckpointDescription, sha256: str, size_bytes: int, stage: Stage, now: datetime
 ) -> ModelVersion:
-    key, header = described.key, described.head
+    key = described.key
+    header = described.head
     return ModelVersion(
         key=key,
         version=tables.next_version_number(key),
@@ -478,7 +483,8 @@ def _check_installable(tables: RegistryTables, chosen: ModelVersion, *, force: b
 
 
 def _move_to_production(tables: RegistryTables, install: PendingInstall) -> None:
-    old, new = tables.production_version(install.key), tables.find_by_digest(install.sha256)
+    old = tables.production_version(install.key)
+    new = tables.find_by_digest(install.sha256)
     if old is not None and old.sha256 != install.sha256:
         tables.set_stage(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
     if new is not None and new.stage is not Stage.PRODUCTION:

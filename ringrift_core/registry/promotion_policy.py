@@ -90,7 +90,8 @@ class PromotionPolicy:
         )
 
     def _refusal_reasons(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
-        key, candidate = ConfigKey.parse(result.config_key), result.candidate
+        key = ConfigKey.parse(result.config_key)
+        candidate = result.candidate
         foreign = _find_state_conflict(key, candidate.sha256, result.rules_digest, present)
         if foreign is not None:
             yield foreign
@@ -177,7 +178,8 @@ def _find_state_conflict(key: ConfigKey, candidate: str, rules_digest: str, pres
     if key != present.key:
         return f"a net for {key} cannot be champion of {present.key}"
     if rules_digest != present.rules_digest:
-        theirs, ours = _short_digest(rules_digest), _short_digest(present.rules_digest)
+        theirs = _short_digest(rules_digest)
+        ours = _short_digest(present.rules_digest)
         return f"the candidate or its gauntlet was made for rules {theirs}, but this version uses {ours}"
     return f"{_short_digest(candidate)} is already champion" if candidate == present.champion else None
 

@@ -181,18 +181,21 @@ class RollbackPolicy:
             return RollbackDecision(Action.KEEP, None, reason, None, RollbackStatistics())
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        blocks, jobs = canary_win_scores(observations, ALPHA_BASELINES), job_success_scores(observations)
+        blocks = canary_win_scores(observations, ALPHA_BASELINES)
+        jobs = job_success_scores(observations)
         strength = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
         errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
         found = _build_statistics(strength, errors)
         if errors.degraded_window_names:
-            trigger, bound = Trigger.AUTO_ERROR, found.error_bound
+            trigger = Trigger.AUTO_ERROR
+            bound = found.error_bound
             reason = (
                 f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
                 f"{limits.error_rate_threshold:.1%} (tested {errors.degraded_window_names})"
             )
         elif strength.degraded_window_names:
-            trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
+            trigger = Trigger.AUTO_ELO
+            bound = found.drop_bound_elo
             reason = (
                 f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
                 f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
@@ -269,8 +272,10 @@ class _DegradationTest:
 
 
 def _build_statistics(strength: _DegradationTest, errors: _DegradationTest) -> RollbackStatistics:
-    blocks, jobs = strength.scores, errors.scores
-    any_blocks, any_jobs = len(blocks.scores) > 0, len(jobs.scores) > 0
+    blocks = strength.scores
+    jobs = errors.scores
+    any_blocks = len(blocks.scores) > 0
+    any_jobs = len(jobs.scores) > 0
     return RollbackStatistics(
         games=int(blocks.games.sum()),
         share=float(blocks.scores.mean()) if any_blocks else None,
@@ -322,7 +327,8 @@ def _largest_proven_drop(
     def rejected(drop: float) -> bool:
         return kinds.log_evidence(lambda expected: after(expected, drop)) >= -math.log(alpha)
 
-    low, high = -most, most
+    low = -most
+    high = most
     if not rejected(low):
         return None
     for _ in range(BISECTION_STEPS):

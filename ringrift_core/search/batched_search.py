@@ -144,7 +144,8 @@ class BatchedSearch(ABC):
         """Run each search until it needs an evaluation or is finished; return the positions to evaluate."""
         self._require_started(slots)
         count = self._collect_leaves(slots)
-        leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
+        leaves = self._leaves[:count].copy()
+        offsets = self._offsets[: count + 1].copy()
         legal = RaggedIds(self._ids[: offsets[-1]].copy(), offsets)
         self._pending_slots, self._pending_nodes = np.divmod(leaves, self._nodes)
         self._pending_legal = legal
@@ -158,7 +159,8 @@ class BatchedSearch(ABC):
 
         InvalidArgumentError when its shapes do not fit these positions or a number is not finite.
         """
-        pending, legal = self._pending_slots, self._pending_legal
+        pending = self._pending_slots
+        legal = self._pending_legal
         expected = (len(legal.ids),), (len(pending), self.players)
         found = evaluation.logits.shape, evaluation.values.shape
         if found != expected:
@@ -191,9 +193,12 @@ class BatchedSearch(ABC):
         return SearchCounters(evaluated, cached, ended, forced, self._batches, self._batch_slots)
 
     def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
-        logits, legal, pending = logits.copy(), self._pending_legal, self._pending_slots.tolist()
+        logits = logits.copy()
+        legal = self._pending_legal
+        pending = self._pending_slots.tolist()
         for slot in slots:
-            i, (allowed, _) = pending.index(slot), self._restrictions[slot]
+            i = pending.index(slot)
+            allowed, _ = self._restrictions[slot]
             root_logits = [allowed.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
             logits[legal.offsets[i] : legal.offsets[i + 1]] = root_logits
         return logits
@@ -302,7 +307,8 @@ def allocate_cache(entries: int, logits: int) -> EvaluationCache:
 def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
     """What the search in `slot` found, whose results are number `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
-    visits, prior = roots.visits[first:last], search.prior(slot)
+    visits = roots.visits[first:last]
+    prior = search.prior(slot)
     order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
     ids = roots.legal.ids[first:last]
     top = [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order]

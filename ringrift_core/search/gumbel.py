@@ -83,10 +83,12 @@ class GumbelSearch(BatchedSearch):
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
         tree_simulations.gather_root_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
-        target, visits = np.zeros(offsets[-1], np.float32), np.zeros(offsets[-1], np.int64)
+        target = np.zeros(offsets[-1], np.float32)
+        visits = np.zeros(offsets[-1], np.int64)
         values = np.zeros((k, tree.AGENTS_MAX), np.float32)
         surprise = np.zeros(k, np.float32)
-        best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
+        best = np.zeros(k, np.int64)
+        drawn = np.zeros(k, np.int64)
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
         tree_simulations.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
         values = values[:, : self.players].copy()
@@ -149,7 +151,8 @@ class GumbelSearch(BatchedSearch):
             )
         if decisions > self._decisions:
             self._decisions = 1 << (decisions - 1).bit_length()
-        self._nodes, self._choices = nodes, choices
+        self._nodes = nodes
+        self._choices = choices
         shapes: dict[str, tuple[tuple[int, ...], Any]] = {
             "states": ((nodes, state_length(self.board, self.players)), np.int16),
             "node": ((nodes, tree.NODE_COLUMNS), np.int32),

@@ -29,7 +29,8 @@ def extract_branches(
         followed[parent] = max(followed.get(parent, rank), rank)
     branches = {}
     for child in (number for number, parent in enumerate(parents[1:], 1) if parent == 0):
-        line, last = [ids[decisions[child]]], child
+        line = [ids[decisions[child]]]
+        last = child
         while last in followed:
             last = followed[last][2]
             line.append(decisions[last])

@@ -31,7 +31,8 @@ DECISIONS_PER_CELL_MAX = 16  # of any position: from each direction, one move an
 CACHE_ENTRIES_PER_NODE = 16  # the cache is direct-mapped, and an entry is small without its logits
 CACHE_LOGITS_PER_CELL = 4  # for each node: enough for the searches of a whole round
 PREFETCH_SLOTS_MAX = 4  # running searches; with so few, a call of the net costs a CPU more than its positions
-CACHED_NODES_MIN, CACHED_NODES_MAX = 1 << 10, 1 << 16
+CACHED_NODES_MIN = 1 << 10
+CACHED_NODES_MAX = 1 << 16
 
 
 class PuctSearch(BatchedSearch):
@@ -66,9 +67,12 @@ class PuctSearch(BatchedSearch):
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, gr.ROOT, gr.FIRST_CHOICE], out=offsets[1:])
         ids = np.zeros(offsets[-1], np.uint16)
-        target, visits = np.zeros(len(ids), np.float32), np.zeros(len(ids), np.int64)
-        values, surprise = np.zeros((k, tree_arrays.AGENTS_MAX), np.float32), np.zeros(k, np.float32)
-        best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
+        target = np.zeros(len(ids), np.float32)
+        visits = np.zeros(len(ids), np.int64)
+        values = np.zeros((k, tree_arrays.AGENTS_MAX), np.float32)
+        surprise = np.zeros(k, np.float32)
+        best = np.zeros(k, np.int64)
+        drawn = np.zeros(k, np.int64)
         arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn)
         read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
         distinct = self._slot[slots, tree_arrays.NODES].astype(np.int64) - gr.ROOT
@@ -83,12 +87,16 @@ class PuctSearch(BatchedSearch):
         """What each visited decision of a slot's root leads to."""
         node, stat, ids = (self._trees[name][slot] for name in ("node", "stat", "ids"))
         edges = self._trees["edge"][slot, : self._slot[slot, gr.EDGES]]
-        parents, children, visits = edges[:, gr.PARENT], edges[:, gr.CHILD], edges[:, gr.EDGE_VISITS]
-        agents, winners = node[parents, gr.AGENT], node[children, gr.WINNER]
+        parents = edges[:, gr.PARENT]
+        children = edges[:, gr.CHILD]
+        visits = edges[:, gr.EDGE_VISITS]
+        agents = node[parents, gr.AGENT]
+        winners = node[children, gr.WINNER]
         proof = np.where(winners == at.NONE, 0, np.where(winners == agents, 1, -1))
         order = np.lexsort((stat[children, gr.MEAN + agents], visits, proof))
         followed = dict(zip(parents[order].tolist(), order.tolist(), strict=True))  # by node: its best edge
-        decisions, targets = ids[edges[:, gr.CHOICE]].tolist(), children.tolist()
+        decisions = ids[edges[:, gr.CHOICE]].tolist()
+        targets = children.tolist()
         branches = {}
         for first in np.flatnonzero(parents == gr.ROOT).tolist():
             line = [first]
@@ -154,10 +162,12 @@ class PuctSearch(BatchedSearch):
 
     def _grow_caches(self, nodes: int) -> None:
         if nodes >= 2 * self._cached_nodes:
-            self._cached_nodes, entries = nodes, nodes * CACHE_ENTRIES_PER_NODE
+            self._cached_nodes = nodes
+            entries = nodes * CACHE_ENTRIES_PER_NODE
             cache = allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * self.board.cell_count)
             verdicts = jit.as_kernel_arg(np.zeros(entries + 1, np.int64))
-            legal, counters = jit.as_kernel_arg(self._out), jit.as_kernel_arg(self._counters)
+            legal = jit.as_kernel_arg(self._out)
+            counters = jit.as_kernel_arg(self._counters)
             self._shared = CrossSlotArrays(cache, verdicts, self._solver, legal, counters)
 
 

@@ -56,5 +56,6 @@ class SearchLimit:
             if not finishes(more, inf if is_predictable else deadline):
                 finishes(sims)  # from the cache; an interrupted search has not verified its choice
                 break
-            sims, begun = more, now
+            sims = more
+            begun = now
         return search.roots(slots)

@@ -41,7 +41,8 @@ def solve_positions(
     if states.shape[1:] != (state_length(board, players),) or not 1 <= effort <= EFFORT_MAX:
         raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
-    rows, arrays = jit.as_kernel_arg(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
+    rows = jit.as_kernel_arg(np.array(states, np.int16, order="C"))
+    arrays = allocate_solver(board, players, effort)
     solve_turns(jit.as_kernel_arg(board.flat), rows, arrays, effort, jit.as_kernel_arg(verdicts))
     return verdicts
 
@@ -75,7 +76,9 @@ def is_small_enough_to_solve(key: ConfigKey) -> bool:
 
 def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
     """For each id of `batch.legal(rows)`, whether a win in this turn was found after it."""
-    legal, states, board = batch.legal(rows), batch.states[rows], batch.board
+    legal = batch.legal(rows)
+    states = batch.states[rows]
+    board = batch.board
     wins = np.zeros(len(legal.ids), np.int8)
     mark_winning_decisions(
         jit.as_kernel_arg(board.flat),
@@ -94,9 +97,13 @@ def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bo
 
 def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
     """The results of searches in these games; where the mover can win in this turn, only such decisions count."""
-    wins, offsets = winning_decision_mask(batch, rows), roots.legal.offsets
-    target, values, surprise = roots.target.copy(), roots.values.copy(), roots.surprise.copy()
-    best, drawn = roots.best.copy(), roots.drawn.copy()
+    wins = winning_decision_mask(batch, rows)
+    offsets = roots.legal.offsets
+    target = roots.target.copy()
+    values = roots.values.copy()
+    surprise = roots.surprise.copy()
+    best = roots.best.copy()
+    drawn = roots.drawn.copy()
     for i in np.flatnonzero(np.logical_or.reduceat(wins, offsets[:-1])):
         own = slice(offsets[i], offsets[i + 1])
         best[i] = drawn[i] = roots.legal.ids[own][np.where(wins[own], target[own], -1).argmax()]

@@ -43,21 +43,25 @@ class ConcurrentGameLimit:
         self._memory_bytes_max = memory_bytes_max
         self._used_bytes = used_bytes
         self._on_gpu = on_gpu
-        self._baseline_bytes, self._baseline_games = used_bytes(), 0
+        self._baseline_bytes = used_bytes()
+        self._baseline_games = 0
         self._peak_games = self.count  # games so far, which the used memory is for
-        self._evaluated, self._since = 0, 0.0
+        self._evaluated = 0
+        self._since = 0.0
 
     def recompute_limit(self, now: float, evaluated: int) -> int:
         """The number of games from now on; `evaluated` positions were evaluated since the start, `now` in seconds."""
         if not self._since:
-            self._evaluated, self._since = evaluated, now
+            self._evaluated = evaluated
+            self._since = now
             if self._on_gpu:  # CUDA loads its libraries with the first batch
                 self._baseline_bytes, self._baseline_games = self._used_bytes(), self.count
         elif (elapsed_s := now - self._since) >= FAST_GROWTH_S:
             in_time = GAME_S * (evaluated - self._evaluated) / elapsed_s / self._positions_per_game
             if elapsed_s < GROWS_EVERY_S and not (self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * in_time):
                 return self.count
-            self._evaluated, self._since = evaluated, now
+            self._evaluated = evaluated
+            self._since = now
             wanted = max(min(GAMES_MIN, self._slots), min(2 * self.count, self._slots, int(in_time)))
             floor = min(GAMES_MIN, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
             self.count = max(floor, min(wanted, self._games_fitting_in_memory()))
@@ -69,7 +73,8 @@ class ConcurrentGameLimit:
         if self._memory_bytes_max is None:
             return self._slots
         left = max(0, self._memory_bytes_max - self._baseline_bytes)
-        added, taken = self._peak_games - self._baseline_games, max(1, self._used_bytes() - self._baseline_bytes)
+        added = self._peak_games - self._baseline_games
+        taken = max(1, self._used_bytes() - self._baseline_bytes)
         if not added:
             return self._slots if left > taken else self._peak_games
         return self._baseline_games + added * left // taken

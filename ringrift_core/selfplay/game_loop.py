@@ -255,7 +255,9 @@ class Selfplay:
     def _start_searches(self, slots: IntArray) -> None:
         if not len(slots):
             return
-        budgets, seeds, players = [], [], []
+        budgets = []
+        seeds = []
+        players = []
         for slot, agent in zip(slots.tolist(), self._batch.deciding_agents(slots).tolist(), strict=True):
             game = self._game_in_slot(slot)
             player = game.players[agent - 1]
@@ -302,7 +304,9 @@ class Selfplay:
     def _choose_and_record(self, games: list[ActiveGame], roots: RootResults, *, learner: bool) -> list[int]:
         """Choose and record a decision in each game; returns the ids."""
         drawn_decisions = self._settings.drawn_decisions
-        best, drawn, surprise = roots.best.tolist(), roots.drawn.tolist(), roots.surprise.tolist()
+        best = roots.best.tolist()
+        drawn = roots.drawn.tolist()
+        surprise = roots.surprise.tolist()
         offsets = roots.legal.offsets.tolist()
         chosen = []
         for i, game in enumerate(games):

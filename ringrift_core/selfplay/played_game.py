@@ -39,12 +39,16 @@ class GameEnding:
     @staticmethod
     def of(games: GameBatch, rows: Sequence[int]) -> "list[GameEnding]":
         """The endings of some games of a batch; InvariantError when one of them is not over."""
-        agents, winners, plies, reasons = games.agent_of_seat, games.winner, games.plies, games.reasons()
+        agents = games.agent_of_seat
+        winners = games.winner
+        plies = games.plies
+        reasons = games.reasons()
         endings = []
         for row, value, ranks in zip(rows, games.hashes(rows), games.ranks(rows), strict=True):
             if reasons[row] == "active":
                 raise InvariantError(f"game {row} of the batch is not over")
-            winner, by_agent = int(agents[row, winners[row] - 1]), tuple(ranks[np.argsort(agents[row])].tolist())
+            winner = int(agents[row, winners[row] - 1])
+            by_agent = tuple(ranks[np.argsort(agents[row])].tolist())
             endings.append(GameEnding(int(value), winner, by_agent, reasons[row], int(plies[row])))
         return endings
 
@@ -105,7 +109,8 @@ def _check_search_results(game: PlayedGame) -> None:
             raise InvariantError(
                 f"game {game.number}: a policy target is not a distribution over two decisions or more"
             )
-    values, surprise = game.root_values, game.surprise
+    values = game.root_values
+    surprise = game.surprise
     if not (np.isfinite(values).all() and np.isfinite(surprise).all()):
         raise InvariantError(f"game {game.number}: a root value or a surprise is not a number")
     if values.size and (values.min() < -VALUE_SLACK or values.max() > 1 + VALUE_SLACK):

@@ -39,7 +39,8 @@ def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
             return ShardCheckResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
             return ShardCheckResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
-        counts, header = verdict.manifest.counts, verdict.manifest.header
+        counts = verdict.manifest.counts
+        header = verdict.manifest.header
         claimed = header.evaluations if verdict.manifest.searched_by_net else 0
         evaluations = min(claimed, EVALUATIONS_MAX * counts.decisions)
         response = ShardCheckResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
@@ -62,19 +63,23 @@ def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
 
 def audit_shard(request: ShardCheckRequest) -> AuditCounts:
     """Search some of a shard's games again; the sender cannot know which."""
-    shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
+    shard = read_shard(request.shard)
+    rng = np.random.default_rng(secrets.randbits(64))
     number = min(request.games_max, int(request.share * len(shard) + rng.random()))
     samples = count_auditable_samples(shard)
     named = _try_load_evaluator(request.player, shard.manifest.header.config_key) if number and samples.any() else None
     if named is None:
         return AuditCounts()
     first, last = _choose_audit_games(samples, number * LAST_SAMPLES, rng)
-    compared, deadline = AuditCounts(), monotonic() + request.limit_s
+    compared = AuditCounts()
+    deadline = monotonic() + request.limit_s
     batch = last - first if named.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
-        began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
+        began = monotonic()
+        batch = min(batch, BATCH_GAMES_MAX)
         compared += audit_by_repeat_search(shard, first, min(last, first + batch), named.evaluator, rng)
-        first, game_s = first + batch, (monotonic() - began) / batch
+        first = first + batch
+        game_s = (monotonic() - began) / batch
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
         if batch < 1 or CheatingTest().find_violation(compared):
             break

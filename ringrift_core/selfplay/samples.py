@@ -45,7 +45,8 @@ class Samples:
 
 def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
     """The samples of the games first .. last - 1; StorageError when a game does not replay."""
-    columns, replayed = replayer.columns, replayer.replay(first, last)
+    columns = replayer.columns
+    replayed = replayer.replay(first, last)
     samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
     game_of, choice_of = _game_and_choice_indices(replayer, first, last)
     cells, values = _encode_observations(replayer, replayed.states)
@@ -81,7 +82,8 @@ def _game_and_choice_indices(replayer: ShardReplayer, first: int, last: int) -> 
 
 
 def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[Int8Array, Int16Array]:
-    fields, cell_count = len(GameBatch.CELL_FIELDS), replayer.board.cell_count
+    fields = len(GameBatch.CELL_FIELDS)
+    cell_count = replayer.board.cell_count
     cells = np.zeros((len(states), fields * cell_count), np.int8)
     values = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
     observe_samples(
@@ -108,7 +110,8 @@ def _read_per_seat_values(states: Int16Array, block: int, seats: int) -> IntArra
 def _ownership_targets(
     replayer: ShardReplayer, replayed: ReplayedStates, game_of: IntArray, agents: IntArray
 ) -> Int8Array:
-    seats, finals = replayer.seats, replayed.finals
+    seats = replayer.seats
+    finals = replayed.finals
     owners = finals[:, at.CODE : at.CODE + replayer.board.cell_count].astype(np.int64) - at.COLLAPSED
     owners[owners < 0] = 0
     final_agents = _read_per_seat_values(finals, at.AGENT, seats) - 1
@@ -121,7 +124,8 @@ def _ownership_targets(
 
 def _score_targets(replayer: ShardReplayer, finals: Int16Array) -> Float32Array:
     """Rings eliminated and territory by agent, as fractions of the amount that wins, [games, players, 2]."""
-    board, seats = replayer.board, replayer.seats
+    board = replayer.board
+    seats = replayer.seats
     stalemate = finals[:, at.REASON, None] >= at.STALEMATE_TERRITORY
     rings = _read_per_seat_values(finals, at.ELIMINATED, seats) + stalemate * _read_per_seat_values(
         finals, at.HAND, seats

@@ -181,7 +181,10 @@ class _NpzReader:
             raise StorageError(f"invalid shard: its unpacked size exceeds the limit of {UNPACKED_BYTES_MAX} bytes")
 
     def read_columns(self) -> ShardColumns:
-        games, choices, samples, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
+        games = self.counts.games
+        choices = self.counts.decisions
+        samples = self.counts.samples
+        seats = self.seats
         lengths = self.read_array("policy_counts", np.uint16, samples)
         return ShardColumns(
             counts=self.read_array("counts", np.uint32, games),
@@ -229,8 +232,12 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
     """StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
     seats = manifest.header.config_key.players
     full = (columns.flags & FULL) != 0
-    counts, values, surprise = columns.counts, columns.root_values, columns.surprise
-    winners, ranks, reasons = columns.winners, columns.ranks, columns.reasons
+    counts = columns.counts
+    values = columns.root_values
+    surprise = columns.surprise
+    winners = columns.winners
+    ranks = columns.ranks
+    reasons = columns.reasons
     for problem, sound in (
         ("there are no games, or a game has no choices recorded", len(counts) > 0 and counts.min() > 0),
         ("a game is too long (too many choices recorded)", not len(counts) or counts.max() <= CHOICES_MAX),

@@ -47,11 +47,14 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Sha
         return ShardVerdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
     ids = tuple(shard.game_ids())
     holders = [known[game] for game in ids if game in known] if known else []
-    fault, reason = None, ""
+    fault = None
+    reason = ""
     if len(holders) == len(ids):
-        fault, reason = ShardFault.DUPLICATE, f"{arrays}: duplicate of {', '.join(sorted(set(holders)))}"
+        fault = ShardFault.DUPLICATE
+        reason = f"{arrays}: duplicate of {', '.join(sorted(set(holders)))}"
     elif arrays.stem != manifest.stem:
-        fault, reason = ShardFault.NAME, f"{arrays}: its name does not match its content; expected {manifest.stem}"
+        fault = ShardFault.NAME
+        reason = f"{arrays}: its name does not match its content; expected {manifest.stem}"
     return ShardVerdict(arrays, fault, reason, manifest, ids, len(holders))
 
 

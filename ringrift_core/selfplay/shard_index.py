@@ -161,7 +161,8 @@ def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
 
 def _diff_folder(folder: Path, present: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
     """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
-    found, refused = list[shard_manifest.ShardManifest](), dict[str, tuple[str, str]]()
+    found = list[shard_manifest.ShardManifest]()
+    refused = dict[str, tuple[str, str]]()
     for stem in sorted(present - known.stems):
         if len(found) == most:
             break
@@ -250,7 +251,8 @@ def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _Fo
 
 def _shard_row(manifest: shard_manifest.ShardManifest) -> ShardIndexRow:
     """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
-    counts, evaluations = manifest.counts, manifest.header.evaluations
+    counts = manifest.counts
+    evaluations = manifest.header.evaluations
     made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
     return _build_row(manifest, manifest.stem, made, ShardPresence.KEPT)
 

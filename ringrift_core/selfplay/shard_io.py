@@ -135,7 +135,8 @@ def read_shard(path: Path | str) -> Shard:
         content = read_bounded(arrays, shard_manifest.SHARD_BYTES_MAX)
     except StorageError as error:
         raise ShardError(ShardFault.MISSING, str(error)) from error
-    found, named = BlobRef.from_bytes(content), manifest.blob
+    found = BlobRef.from_bytes(content)
+    named = manifest.blob
     if found.size_bytes < named.size_bytes:
         raise ShardError(ShardFault.TRUNCATED, f"{arrays}: truncated: {found.size_bytes} of {named.size_bytes} bytes")
     if found != named:

@@ -124,9 +124,11 @@ def _contains_shard_games(whole: Shard, first: int, last: int, path: Path) -> bo
         if is_read_error(error):
             raise
         return False
-    table, header = whole.manifest.header.players, part.manifest.header
+    table = whole.manifest.header.players
+    header = part.manifest.header
     alike = (header.config_key, header.swap) == (whole.manifest.header.config_key, whole.manifest.header.swap)
     if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*header.players} <= {*table}:
         return False
-    ours, theirs = reindex_players(part, table), whole.columns.slice_games(first, last)
+    ours = reindex_players(part, table)
+    theirs = whole.columns.slice_games(first, last)
     return all(np.array_equal(getattr(ours, it.name), getattr(theirs, it.name)) for it in fields(ShardColumns))

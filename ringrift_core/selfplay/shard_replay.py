@@ -78,7 +78,8 @@ class ShardReplayer:
 
     def check_all_games(self) -> None:
         """Replay every game, a few at a time; StorageError names the first one that differs from its record."""
-        games, first = len(self.columns.counts), 0
+        games = len(self.columns.counts)
+        first = 0
         while first < games:
             fitting = int(np.searchsorted(self.sample_offsets, self.sample_offsets[first] + CHUNK_SAMPLES, "right")) - 1
             last = min(max(first + 1, fitting), first + CHUNK_GAMES, games)
@@ -90,7 +91,8 @@ class ShardReplayer:
         if len(stopped):
             problem, choice = problems[stopped[0]].tolist()
             raise StorageError(f"game {first + stopped[0]} does not replay at choice {choice}: {PROBLEMS[problem]}")
-        columns, games = self.columns, slice(first, first + len(endings))
+        columns = self.columns
+        games = slice(first, first + len(endings))
         for name, recorded, found in (
             ("hash", columns.hashes[games], endings[:, kernels.HASH]),
             ("winner", columns.winners[games], endings[:, kernels.WINNER]),
@@ -101,9 +103,11 @@ class ShardReplayer:
             wrong = np.flatnonzero((recorded != found).reshape(len(found), -1).any(axis=1))
             if len(wrong):
                 i = int(wrong[0])
-                stored, actual = recorded[i].tolist(), found[i].tolist()
+                stored = recorded[i].tolist()
+                actual = found[i].tolist()
                 if name == "reason":
-                    stored, actual = END_REASONS[stored], END_REASONS[actual]
+                    stored = END_REASONS[stored]
+                    actual = END_REASONS[actual]
                 raise StorageError(
                     f"game {first + i} does not replay: {name} {stored} was recorded, but the replay gives {actual}"
                 )

@@ -27,7 +27,9 @@ from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
 DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
-LOCK, PACKING, PACKED = "lock", "packing.txt", "packed.txt"
+LOCK = "lock"
+PACKING = "packing.txt"
+PACKED = "packed.txt"
 
 logger = logging.getLogger(__name__)
 

@@ -109,7 +109,8 @@ class MoveWorker:
         if task == "web_game":
             return self._resume_request(number, run_web_task(content, self._evaluators), None)
         spec = ResolvedMoveRequest.model_validate(json.loads(content))  # pydantic's own parser rejects deep nesting
-        game, evaluator = self._positions.replay_to_position(spec.form), self._evaluators.get_for_move(spec)
+        game = self._positions.replay_to_position(spec.form)
+        evaluator = self._evaluators.get_for_move(spec)
         return self._resume_request(number, compute_move(game, spec, evaluator, task, self._clock), None)
 
     def _resume_request(self, number: int, steps: ResponseSteps, result: SearchResult | None) -> Response | None:

@@ -71,7 +71,8 @@ class EvaluatorCache:
 
     def free_old_champions(self, in_use: InUse) -> None:
         """Free the GPU memory of earlier champions whose searches have ended."""
-        retired, self._retired = self._retired, []
+        retired = self._retired
+        self._retired = []
         for evaluator in retired:
             if in_use(evaluator):
                 self._retired.append(evaluator)

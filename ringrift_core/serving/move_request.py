@@ -39,7 +39,8 @@ def resolve_move_spec(
     request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float
 ) -> ResolvedMoveRequest:
     """The spec of a request received at `now`; RulesError or UnservableRequestError if its player is not available."""
-    key, until = request.key, now + (request.ms or MS_MAX) / 1000
+    key = request.key
+    until = now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
         level = find_level(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)

@@ -43,7 +43,8 @@ def describe_position(start: Game) -> schemas.PositionResponse:
     """Describe the position of a game after its forced plies."""
     game = copy_without_history(start)
     game.advance()
-    legal, state = game.legal_plies(), game.row
+    legal = game.legal_plies()
+    state = game.row
     return schemas.PositionResponse(
         **_next_turn_fields(game, game.plies),
         game=str(game.config_key),
@@ -106,7 +107,8 @@ def _search_within_limit(
     A search has to know its length in advance. So a search by time is repeated with more simulations while the time
     left allows twice as many; the cache has the evaluations of the previous one.
     """
-    best, planned = None, FIRST_SIMS if sims is None else sims
+    best = None
+    planned = FIRST_SIMS if sims is None else sims
     while planned:
         begun = clock()
         found = yield SearchQuery(game, evaluator, planned, until, settings=settings)
@@ -139,7 +141,8 @@ def _build_considered_ply(
     start: Game, found: SearchResult, decision: int, played: Game | None = None
 ) -> schemas.ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
-    branch, game = found.branches.get(decision), copy_without_history(start)
+    branch = found.branches.get(decision)
+    game = copy_without_history(start)
     for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
         game.advance()
         game.decide_legal(action_id)

@@ -36,7 +36,8 @@ class PositionCache:
                 "other_rules", f"this server uses the rules {RULES_DIGEST}, not {request.rules}; use the same version"
             )
         record = _to_game_record(request) if request.record is None else request.record
-        start, plies = Game.from_json(record, plies=0), extract_plies(record)
+        start = Game.from_json(record, plies=0)
+        plies = extract_plies(record)
         if len(plies) > PLIES_MAX:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
         continued = self._resume_from_cache(start, plies) if record.get("end") is None else None

@@ -118,9 +118,11 @@ class EvaluatorSearchPool:
 
     def _pop_result(self, roots: RootResults, i: int, slot: int) -> tuple[int, SearchResult]:
         number, query = self._running.pop(slot)
-        priors, branches = self._search.prior(slot), self._search.root_branches(slot)
+        priors = self._search.prior(slot)
+        branches = self._search.root_branches(slot)
         sims = min(query.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
-        ids, values = roots.legal[i].tolist(), roots.values[i].tolist()
+        ids = roots.legal[i].tolist()
+        values = roots.values[i].tolist()
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
 
     def _drop_expired(self, now: float) -> FinishedSearches:

@@ -86,8 +86,10 @@ def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
     quota_us = _parse_limit(quota) or _parse_limit(files["cpu.cfs_quota_us"])
     period_us = _parse_limit(period) or _parse_limit(files["cpu.cfs_period_us"])
     usage = _parse_counters(files["cpu.stat"])
-    used_us, used_ns = usage.get("usage_usec"), _parse_limit(files["cpuacct.usage"])
-    throttled_us, throttled_ns = usage.get("throttled_usec"), usage.get("throttled_time")
+    used_us = usage.get("usage_usec")
+    used_ns = _parse_limit(files["cpuacct.usage"])
+    throttled_us = usage.get("throttled_usec")
+    throttled_ns = usage.get("throttled_time")
     memory = _parse_counters(files["memory.stat"])
     limits = [
         _parse_limit(files["memory.max"]),
@@ -131,7 +133,8 @@ def _count_cpus_in_list(text: str) -> int | None:
     count = 0
     for part in text.strip().split(","):
         first, _, last = part.partition("-")
-        low, high = _parse_limit(first), _parse_limit(last or first)
+        low = _parse_limit(first)
+        high = _parse_limit(last or first)
         if low is None or high is None:
             return None
         count += high - low + 1

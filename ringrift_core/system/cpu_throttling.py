@@ -45,7 +45,8 @@ class ThrottlingMeter:
 
     def measure(self) -> ThrottlingMeasurement:
         """The result of the latest whole period."""
-        now, before = self._clock(), self._sample
+        now = self._clock()
+        before = self._sample
         if before is not None and now - before.at < MEASURE_S:
             return self._latest
         limited = [group for group in read_cgroups(self._root) if group.quota_cores]
@@ -55,7 +56,8 @@ class ThrottlingMeter:
         self._sample = after = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
         if before is not None:
             quota = None if tightest is None else tightest.quota_cores
-            stopped_share, hot_share = _quota_throttled_share(before, after), _heat_throttled_share(before, after)
+            stopped_share = _quota_throttled_share(before, after)
+            hot_share = _heat_throttled_share(before, after)
             self._latest = ThrottlingMeasurement(quota, stopped_share, hot_share)
         return self._latest
 

@@ -47,7 +47,8 @@ def machine_cores() -> int:
 def usable_memory(root: Path = FS_ROOT) -> UsableMemory:
     """Total and free memory: each is the smallest value among the machine and the control groups of this process."""
     machine = psutil.virtual_memory()  # noqa: TID251 - the one place
-    total, free = machine.total, machine.available
+    total = machine.total
+    free = machine.available
     for group in read_cgroups(root):
         if group.memory_bytes is not None:
             total = min(total, group.memory_bytes)
@@ -86,7 +87,8 @@ class CpuUtilizationMeter:
     def busy_percent(self) -> float:
         """Share of the usable CPU time that was used since the last call, 0 to 100; 0 for the first call."""
         with self._lock:
-            now, (used_s, cores) = self._clock(), self._read_cpu_usage()
+            now = self._clock()
+            used_s, cores = self._read_cpu_usage()
             if self._sample is not None:
                 passed_s = now - self._sample[0]
                 if passed_s < SAMPLE_INTERVAL_MIN_S:
@@ -100,7 +102,8 @@ class CpuUtilizationMeter:
 
         Both are those of the group with the tightest quota; without a quota, those of the allowed CPUs.
         """
-        cpus, groups = _allowed_cpus(), read_cgroups(self._root)
+        cpus = _allowed_cpus()
+        groups = read_cgroups(self._root)
         quota = min((it.quota_cores for it in groups if it.quota_cores), default=float("inf"))
         limited_first = sorted(groups, key=lambda it: it.quota_cores != quota)  # v1 may count in another hierarchy
         used_s = next((it.cpu_used_s for it in limited_first if it.cpu_used_s is not None), None)

@@ -85,7 +85,8 @@ class TrainingStepBenchmark:
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
         on_gpu = self.device.type != CPU
-        first, sample = self.sample(rows if on_gpu else 1), self.sample(rows)
+        first = self.sample(rows if on_gpu else 1)
+        sample = self.sample(rows)
 
         def step(inputs: NetInputs, targets: TrainingTargets) -> None:
             trainer.step(inputs, targets)
@@ -123,10 +124,12 @@ class ThreadTuner:
             return
         now = monotonic()
         if self._since is None:
-            self._since, self._steps = now, 0
+            self._since = now
+            self._steps = 0
             return
         self._steps += 1
-        took_s, tries = now - self._since, self._current != self._count
+        took_s = now - self._since
+        tries = self._current != self._count
         if took_s < (TRY_S if tries else self._pause_s) or self._steps < TRY_STEPS:
             return
         speed = self._steps / took_s
@@ -152,7 +155,8 @@ class ThreadTuner:
     def _set_threads(self, count: int) -> None:
         if count != self._current:
             torch.set_num_threads(count)
-        self._current, self._since = count, None
+        self._current = count
+        self._since = None
 
 
 def tune_training_settings(steps: TrainingStepBenchmark, allowed: TuningOptions, path: Path) -> TunedSettings:

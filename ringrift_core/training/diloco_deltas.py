@@ -64,8 +64,10 @@ class DeltaValidator:
 
     def validate(self, delta: WeightDelta, own: WeightDelta) -> None:
         """StorageError if a delta is not plausible as the result of training."""
-        weights, step_ratio = delta.weights.float(), delta.steps / own.steps
-        length, own_length = float(weights.norm()), float(own.weights.norm())
+        weights = delta.weights.float()
+        step_ratio = delta.steps / own.steps
+        length = float(weights.norm())
+        own_length = float(own.weights.norm())
         expected_max = max(1.0, step_ratio) * own_length
         if length > LENGTH_MAX * expected_max:
             raise StorageError("the change is far larger than the one made on this machine")
@@ -90,7 +92,8 @@ def write_weights(path: Path, header: RoundHeader, weights: Tensor) -> None:
 
 def read_weights(path: Path, count: int) -> tuple[RoundHeader, Tensor]:
     """Read a file from another machine; StorageError unless it has `count` finite weights."""
-    header, size_bytes = read_round_header(path), count * STORED_DTYPE.itemsize
+    header = read_round_header(path)
+    size_bytes = count * STORED_DTYPE.itemsize
     content = read_bounded(path, HEADER_BYTES_MAX + size_bytes).partition(b"\n")[2]
     if len(content) != size_bytes:
         raise StorageError(f"{path}: the weights are for a different net")

@@ -63,7 +63,10 @@ class BatchLoader:
 
     def __init__(self, spec: LoaderSpec, file: SharedBatchBuffer, ring: tuple[int, int], reports: int) -> None:
         """`ring`: where steps come from and go to; `reports`: where messages go to."""
-        self._spec, self._file, self._ring, self._reports = spec, file, ring, reports
+        self._spec = spec
+        self._file = file
+        self._ring = ring
+        self._reports = reports
         self._stream = spec.open_stream()
         self._encoder = AugmentedBatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
         self._sent = self._taken = 0  # batches
@@ -71,14 +74,17 @@ class BatchLoader:
 
     def run(self) -> None:
         """Prepare blocks until the training ends."""
-        at, number = self._spec.cursor, 0
+        at = self._spec.cursor
+        number = 0
         while True:
             if number % self._spec.loaders == self._spec.loader:
                 self._prepare_block(at)
-            at, number = self._stream.next_block_cursor(at), number + 1
+            at = self._stream.next_block_cursor(at)
+            number = number + 1
 
     def _prepare_block(self, at: StreamCursor) -> None:
-        spec, block = self._spec, self._stream.load_block(at)
+        spec = self._spec
+        block = self._stream.load_block(at)
         first = receive_int(self._ring[0])
         with suppress(BrokenPipeError):  # a dead loader is noticed by the training, after it has used up this block
             send_int(self._ring[1], first + max(0, len(block) - at.batch))

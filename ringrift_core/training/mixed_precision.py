@@ -53,7 +53,8 @@ class MixedPrecision:
         if next_scale < SCALE_MIN:
             extra = ComputeFallback.PRECISION.log_extra
             logger.warning("this net overflows in fp16: training continues in fp32", extra=extra)
-            self.dtype, self._scaler = torch.float32, None
+            self.dtype = torch.float32
+            self._scaler = None
         return next_scale >= scale
 
     def scaler_state(self) -> dict[str, Any]:

@@ -89,7 +89,8 @@ class Muon:
 
     def _update_adamw(self, weights: list[Any], group: ParamGroup) -> None:
         steps, means, squares = self._get_or_init_moments(weights, "exp_avg", "exp_avg_sq")
-        gradients, (beta1, beta2) = [weight.grad for weight in weights], group["betas"]
+        gradients = [weight.grad for weight in weights]
+        beta1, beta2 = group["betas"]
         options = {name: group[name] for name in ("lr", "weight_decay", "eps", "amsgrad", "maximize")}
         adamw(weights, gradients, means, squares, [], steps, beta1=beta1, beta2=beta2, **options)
 

@@ -206,7 +206,8 @@ class Trainer:
         self.step_number = int(state["step"])
 
     def _compute_losses(self, outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets) -> Losses:
-        ownership, score = self.settings.ownership_weight, self.settings.score_weight
+        ownership = self.settings.ownership_weight
+        score = self.settings.score_weight
         return compute_losses(outputs, inputs, targets, ownership_weight=ownership, score_weight=score)
 
     @torch.no_grad()

@@ -137,7 +137,8 @@ class AuditSchedule:
         peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].alarm is None]
         own = [it for it in members if it in alive and not members[it].is_guest]
         own.sort(key=lambda it: -members[it].gpus)
-        busy, started = {it.auditor for it in self._running.values()}, list[AuditAssignment]()
+        busy = {it.auditor for it in self._running.values()}
+        started = list[AuditAssignment]()
         self._rng.shuffle(peers)
         peers.sort(key=lambda it: not members[it].gpus)
         for guest, history in due[: RUNNING_MAX - len(self._running)]:
@@ -160,16 +161,19 @@ class AuditSchedule:
         history = self._guests.get(guest)
         if history is None:
             return ""
-        history.due_at, history.error = audit.started_at + INTERVAL_S, result.error
+        history.due_at = audit.started_at + INTERVAL_S
+        history.error = result.error
         history.coverage = history.coverage.with_games(result.games, result.auditable)
         if not result.compared.rows and not result.invalid:
             return ""
-        history.checked_at, history.screened_until = now, audit.started_at
+        history.checked_at = now
+        history.screened_until = audit.started_at
         if history.alarm is None:
             history.rows += result.compared.rows
             history.chart = history.chart.with_sample(result.compared)
             if result.invalid or history.chart.is_alarming:
-                history.alarm, history.due_at = _UnconfirmedAuditAlarm(now, result.shard), now
+                history.alarm = _UnconfirmedAuditAlarm(now, result.shard)
+                history.due_at = now
         elif fault := result.invalid or CheatingTest().find_violation(result.compared):
             history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now

@@ -44,7 +44,8 @@ def cancel_or_warn_gpuless_runs(state: ClusterState, settings: Settings, now: fl
 
     `had_gpu`: the latest finished run was sized for one.
     """
-    decision, may_recover = Decision(), bool(gpu_trainers(state, settings))
+    decision = Decision()
+    may_recover = bool(gpu_trainers(state, settings))
     advice = f": {ADVICE}" if may_recover else ""
     for job in state.jobs.active.values():
         if not isinstance(job.task, TrainingTask):

@@ -47,7 +47,9 @@ class NetSizes(NamedTuple):
 
 def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
     """The size in which a net is trained further, or two that compete. A net never shrinks."""
-    present, larger, configured = net.arch, list_larger_sizes(net.arch), settings.training.size
+    present = net.arch
+    larger = list_larger_sizes(net.arch)
+    configured = settings.training.size
     if configured != "auto":
         return NetSizes(configured if can_grow(present, configured) else None)
     learner = state.learner(game)
@@ -70,7 +72,8 @@ def find_rival_net_to_train(state: ClusterState, game: str, settings: Settings) 
     latest = _latest_contest(state, game)
     if latest is None or latest.outcome is None or latest.node not in state.members or not is_size_contest(latest.task):
         return None
-    smaller, larger = latest.task.size, latest.task.rival_size
+    smaller = latest.task.size
+    larger = latest.task.rival_size
     assert larger is not None, "a contest has two sizes"
     is_competing = any(is_size_contest(job.task) for job in state.jobs.active_for_game(game, "training"))
     return None if is_competing or smaller != net.arch else RivalNet(latest.node, larger)
@@ -96,7 +99,8 @@ def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
 def _has_plateaued(learner: Learner, net: NetRecord) -> bool:
     """Whether a net's last `_plateau_sample_count` samples made neither a champion by a gauntlet nor a larger net."""
     champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
-    size, since = net.arch, net.samples_total - _plateau_sample_count(learner.game, net.arch)
+    size = net.arch
+    since = net.samples_total - _plateau_sample_count(learner.game, net.arch)
     while net.samples_total > since:
         parent = learner.nets.get(net.parent or "")
         if parent is None or parent.samples_total >= net.samples_total:

@@ -46,7 +46,8 @@ GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10,
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
 CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
-SIMS_MIN, SIMS_MAX = 16, 2048
+SIMS_MIN = 16
+SIMS_MAX = 2048
 LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many times faster
 LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
 
@@ -117,7 +118,8 @@ class LearningLoopTuner:
         Such a run learns from the whole window, as far as CONTEST_S allows. Unless the cluster still `has_gpu`,
         a speed that was measured on one does not count.
         """
-        training, learner = self.settings.training, state.learner(game)
+        training = self.settings.training
+        learner = state.learner(game)
         if training.steps != "auto":
             return StepsAndBatch(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
         speed = self.learning_speeds(state).get(game)
@@ -266,7 +268,8 @@ def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: Train
 def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
     """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_MIN remain."""
     filling = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
-    batch, wanted = BATCH_MIN, min(filling, samples / STEPS_MIN)
+    batch = BATCH_MIN
+    wanted = min(filling, samples / STEPS_MIN)
     while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
         batch *= 2
     return batch
@@ -294,8 +297,10 @@ def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[s
     for game, found in runs.items():
         if not found:
             continue
-        (latest, task), (earlier, before) = found[0], found[:2][-1]
-        between_s, rows = latest.queued_at - earlier.queued_at, task.rows_made - before.rows_made
+        latest, task = found[0]
+        earlier, before = found[:2][-1]
+        between_s = latest.queued_at - earlier.queued_at
+        rows = task.rows_made - before.rows_made
         # A smaller net says nothing of a larger one, and short runs seem slow.
         comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
         job, run = max(comparable, key=lambda it: (_trained_inference_cost(it[0]), _samples_per_s(*it)))

@@ -32,7 +32,8 @@ class ShadowTournament:
 
     def _decide_canary_jobs(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
-        reign, opponents = learner.current_reign, canary_opponents(learner)
+        reign = learner.current_reign
+        opponents = canary_opponents(learner)
         active = state.jobs.active_for_game(game, "canary")
         if reign is None or not opponents or active:
             return Decision(tuple(

@@ -26,7 +26,8 @@ def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterStat
 
 def last_available_net(learner: Learner, lost: Collection[str]) -> str | None:
     """The nearest ancestor of the current net that is not lost, else the champion; None if there is neither."""
-    seen, sha256 = set[str](), learner.current
+    seen = set[str]()
+    sha256 = learner.current
     while sha256 is not None and sha256 in lost and sha256 not in seen:
         seen.add(sha256)
         net = learner.nets.get(sha256)

@@ -50,7 +50,8 @@ class TrainingCoordinator:
 
         `has_gpu` is as for `training_task`. The GPUs of `silent` members do not count.
         """
-        decision, has_gpu = Decision(), has_gpu and bool(gpu_trainers(state, self._settings))
+        decision = Decision()
+        has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         available = mark_silent_as_draining(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
             if (wait := self.wait_reason(available, game, now, len(decision.commands))) is None:
@@ -79,7 +80,8 @@ class TrainingCoordinator:
         When the heuristic has played its games, and only one configuration is learned, selfplay pauses until there is a
         net. So its first run takes the cores that are idle meanwhile, those of the node that has the most.
         """
-        selfplay, learner = self._settings.selfplay, state.learner(game)
+        selfplay = self._settings.selfplay
+        learner = state.learner(game)
         played = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
         if not played or learner.current is not None or self._settings.active_games != (game,):
             return 1
@@ -99,7 +101,8 @@ class TrainingCoordinator:
         when the net cannot grow to that size. `has_gpu` is False when none of the members' GPUs is usable.
         """
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
-        training, learner = self._settings.training, state.learner(game)
+        training = self._settings.training
+        learner = state.learner(game)
         parent = learner.nets.get(learner.player or "")
         sizes = growth.NetSizes(grown or (growth.FIRST_SIZE if training.size == "auto" else training.size))
         if parent is None:
@@ -128,8 +131,10 @@ class TrainingCoordinator:
 
     def rival_task(self, state: ClusterState, job: Job) -> RivalTrainingTask | None:
         """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
-        game, task = job.game, job.task
-        rival, learner = growth.find_rival_net_to_train(state, game, self._settings), state.learner(game)
+        game = job.game
+        task = job.task
+        rival = growth.find_rival_net_to_train(state, game, self._settings)
+        learner = state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
         cost = growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
@@ -160,7 +165,8 @@ class TrainingCoordinator:
         warmup: bool = True,
     ) -> TrainingTask:
         """A training run from a parent, which may grow to a size, or of a new net."""
-        training, total = self._settings.training, learner.total_data
+        training = self._settings.training
+        total = learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
         steps = plan_training_steps(
             rows_total=rows,
@@ -191,7 +197,8 @@ class TrainingCoordinator:
 
     def data_shortage_reason(self, state: ClusterState, game: str, now: float) -> str | None:
         """Why the samples do not allow the next run: too few, or too old; None when they do."""
-        hours, newest = self._settings.training.max_age_hours, state.learner(game).total_data.newest_at
+        hours = self._settings.training.max_age_hours
+        newest = state.learner(game).total_data.newest_at
         if hours and newest and now - newest > 3600 * hours:
             return (
                 f"the newest games are {(now - newest) / 3600:.0f} hours old, but training.max_age_hours allows "
@@ -270,7 +277,8 @@ def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
 
 def gauntlet_options(settings: Settings) -> GauntletOptions:
     """The thresholds, games and priority of a candidate's gauntlet, from the settings."""
-    evaluation, promotion = settings.evaluation, settings.promotion
+    evaluation = settings.evaluation
+    promotion = settings.promotion
     return GauntletOptions(
         games=evaluation.games,
         games_max=evaluation.games_max,

@@ -77,7 +77,8 @@ def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: 
     if task.engine == "diloco":
         reasons = dict.fromkeys(rank_helper_nodes(state, settings, job), "")
         return reasons | {node: "has no GPU for training" for node in state.members if node not in reasons}
-    network, host = DdpGroupPlanner(state, settings), state.members[state.jobs.active[task.run].node or ""]
+    network = DdpGroupPlanner(state, settings)
+    host = state.members[state.jobs.active[task.run].node or ""]
     reasons = network.ineligible_reasons(host, task.training.batch, job.cores)
     # The order is stable, so that helpers can reuse their shards
     inside = sorted(reasons, key=lambda node: derive_seed(f"{job.game}/{node}", 0))

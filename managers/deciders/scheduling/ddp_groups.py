@@ -35,8 +35,10 @@ class DdpGroupPlanner:
     """The machines in `training.trusted_network` in one state. A *host* is the machine of a run, with rank 0."""
 
     def __init__(self, state: ClusterState, settings: Settings) -> None:
-        self._state, self._settings = state, settings
-        self._cidr, self._is_auto = settings.training.trusted_network, settings.training.machines == "auto"
+        self._state = state
+        self._settings = settings
+        self._cidr = settings.training.trusted_network
+        self._is_auto = settings.training.machines == "auto"
         self._sizes: dict[tuple[int, str, int, int], GroupSize] = {}  # by hardware, so large clusters take linear time
 
     @cached_property
@@ -118,7 +120,8 @@ class DdpGroupPlanner:
         return GroupSize(batch // per_machine)
 
     def _size_limit_by_peers(self, host: Member, batch: int, cores: int) -> GroupSize:
-        refusals, requested = self.ineligible_reasons(host, batch, cores), self._settings.training.machines
+        refusals = self.ineligible_reasons(host, batch, cores)
+        requested = self._settings.training.machines
         peers = [self.members[node] for node, reason in refusals.items() if not reason]
         if not peers:
             reasons = (f"no other machine can join; {node} {reason}" for node, reason in refusals.items())

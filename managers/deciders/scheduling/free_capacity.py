@@ -114,7 +114,9 @@ class FreeCapacity:
 
     def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
-        cores, free, free_bytes = self.job_cores(job), self.free_cores, self.memory_bytes
+        cores = self.job_cores(job)
+        free = self.free_cores
+        free_bytes = self.memory_bytes
         if process_count(job) > self.member.cores:  # a team is made for a larger machine
             return TOO_FEW_CORES
         if reason := self._optional_job_wait_reason(job):
@@ -146,7 +148,8 @@ class FreeCapacity:
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
             preemptible = 0 if is_preemptible(job) else sum(self.job_memory_needed(it) for it in self.selfplay)
-            left, needed = max(0.0, self.memory_bytes + preemptible) / GB, self.job_memory_needed(job) / GB
+            left = max(0.0, self.memory_bytes + preemptible) / GB
+            needed = self.job_memory_needed(job) / GB
             return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
         if condition is TOO_FEW_CORES:
             free = max(0, self.free_cores)
@@ -168,7 +171,9 @@ class FreeCapacity:
 
     def reserve_and_assign(self, job: Job) -> list[CommandPayload]:
         """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
-        cores, needed, commands = self.job_cores(job), self.job_memory_needed(job), list[CommandPayload]()
+        cores = self.job_cores(job)
+        needed = self.job_memory_needed(job)
+        commands = list[CommandPayload]()
         is_pinned_selfplay = job.kind == "selfplay" and job.pinned_node is not None
         if is_pinned_selfplay and uses_gpu(job.task) and not self.uses_gpu_slots_well(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]

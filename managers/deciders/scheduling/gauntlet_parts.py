@@ -28,7 +28,8 @@ _PENDING_CHUNKS: TypeAdapter[tuple[PendingChunk, ...]] = TypeAdapter(PendingChun
 
 def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ...]:
     """The chunks that a gauntlet has yet to play, by its latest report; none when the report is malformed."""
-    matchup, ahead = report.get("row"), report.get("ahead")
+    matchup = report.get("row")
+    ahead = report.get("ahead")
     if not isinstance(ahead, list):
         return ()
     try:

@@ -138,10 +138,12 @@ class Dispatcher:
     def _free_capacities(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, ReportedCapacity]
     ) -> Mapping[str, FreeCapacity]:
-        running, capacities = state.jobs.assigned_by_node(), {}
+        running = state.jobs.assigned_by_node()
+        capacities = {}
         for node, member in state.members.items():
             if not selector.why_unfit(member):
-                machine, cores = machines.get(node), self._scheduler.reserved_cores(member)
+                machine = machines.get(node)
+                cores = self._scheduler.reserved_cores(member)
                 slots = gpu_slots(member.cores, usable_gpus(member, machine), self._settings)
                 capacities[node] = FreeCapacity.from_member(member, running.get(node, ()), cores, slots, machine)
         return capacities
@@ -341,8 +343,10 @@ class JobPlacer:
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
         """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
-        foreign, widths = self._rentals_on_other_games(job), self._ddp_rank_counts(job)
-        busy, rivals = set[str](), set[str]()
+        foreign = self._rentals_on_other_games(job)
+        widths = self._ddp_rank_counts(job)
+        busy = set[str]()
+        rivals = set[str]()
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
             beside = (find_rival_net_to_train(self._state, it, self._settings) for it in self._settings.active_games)
@@ -362,7 +366,8 @@ class JobPlacer:
         """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""
         if job.task.kind != "training":
             return {}
-        ddp, batch = DdpGroupPlanner(self._state, self._settings), job.task.batch
+        ddp = DdpGroupPlanner(self._state, self._settings)
+        batch = job.task.batch
         return {
             node: (ddp.usable_rank_count(it.member, batch, job.cores), max(1, gpus_used_for_batch(it.member, batch)))
             for node, it in self._free.items()

@@ -103,7 +103,9 @@ class NodeSelector:
         have a GPU free for the job; None: all that have one.
         """
         slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
-        refusals, members, holder = self.refusals(job), self._state.members, node_with_rival_net(self._state, job)
+        refusals = self.refusals(job)
+        members = self._state.members
+        holder = node_with_rival_net(self._state, job)
         ranked = [
             self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), holder=holder)
             for node in (members if among is None else among)
@@ -196,7 +198,8 @@ class NodeSelector:
         A node without GPUs is not among them when its speed was measured and so was that of a node with a free GPU:
         then the measured speed counts.
         """
-        members, measured = self._state.members, self._speeds.get((speed_category(job.kind), job.game), {})
+        members = self._state.members
+        measured = self._speeds.get((speed_category(job.kind), job.game), {})
         with_gpu = {it.node for it in members.values() if it.gpus} if with_gpu is None else set(with_gpu)
         if not with_gpu:
             return frozenset()

@@ -81,13 +81,15 @@ class QueuePopulator:
         kept = [job for job in _preemptible_jobs(state) if job.id not in gone and job.node not in draining]
         if (size := cores_per_job_max(state)) == 1 and not assigned:
             missing = self.target_selfplay_cores(state) - sum(job.cores for job in kept)
-            wanted, surplus = [(1, "")] * min(missing, PASS_MAX), _cancel_surplus(kept, -missing)
+            wanted = [(1, "")] * min(missing, PASS_MAX)
+            surplus = _cancel_surplus(kept, -missing)
         else:
             teams = Counter(self._plan_multicore_jobs(state, size, unfit, machines, assigned))
             for job in kept:
                 if job.status is JobStatus.QUEUED:
                     teams[job.cores, job.game if teams[job.cores, job.game] > 0 else ""] -= 1
-            wanted, surplus = sorted(teams.elements(), reverse=True), _cancel_surplus(kept, -teams.total())
+            wanted = sorted(teams.elements(), reverse=True)
+            surplus = _cancel_surplus(kept, -teams.total())
         for name in gone:
             balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
         capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
@@ -95,7 +97,8 @@ class QueuePopulator:
 
     def target_selfplay_cores(self, state: ClusterState) -> int:
         """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
-        wanted, running = 0, state.jobs.assigned_by_node()
+        wanted = 0
+        running = state.jobs.assigned_by_node()
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
@@ -113,9 +116,11 @@ class QueuePopulator:
         assigned: GameAssignment,
     ) -> Iterator[Team]:
         """The jobs that the machines have cores and memory for now, whichever configuration they play."""
-        running, tasks = state.jobs.assigned_by_node(), list[SelfplayTask]()
+        running = state.jobs.assigned_by_node()
+        tasks = list[SelfplayTask]()
         for node, member in state.members.items():
-            jobs, machine = running.get(node, ()), machines.get(node)
+            jobs = running.get(node, ())
+            machine = machines.get(node)
             free = member.cores - sum(job.cores for job in jobs)
             if free <= 0 or node in unfit or not member.is_real or member.draining:
                 continue
@@ -136,7 +141,9 @@ class QueuePopulator:
         assigned: GameAssignment,
         now: float,
     ) -> Iterator[Cancel]:
-        games, scheduler, fields = self._settings.active_games, self._scheduler, self._configured_fields
+        games = self._settings.active_games
+        scheduler = self._scheduler
+        fields = self._configured_fields
         tasks = {game: scheduler.build_task(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.has_enough_bootstrap_games(state, game, now)}
         reassigned = _find_misassigned_selfplay(state, assigned, resting) if len(games) > 1 else ()
@@ -234,7 +241,8 @@ def _divide_cores_among_games(free: int, games: Sequence[str], running: Sequence
 
 def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
     """Open-ended selfplay of other configurations than its machine's, or with cores that one of those should have."""
-    names, cores = set[str](), Counter[tuple[str, str]]()
+    names = set[str]()
+    cores = Counter[tuple[str, str]]()
     for job in filter(is_open_ended, _preemptible_jobs(state)):
         if job.node is not None and (games := assigned.get(job.node)) and job.game not in resting:
             cores[job.node, job.game] += job.cores

@@ -95,7 +95,8 @@ class SelfplayScheduler:
 
     def pick_config_per_node(self, state: ClusterState, now: float, unfit: Collection[str]) -> Mapping[str, str | None]:
         """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
-        balance, assigned = self.share_balance(state, now), self.assign_games_to_rentals(state, now, unfit)
+        balance = self.share_balance(state, now)
+        assigned = self.assign_games_to_rentals(state, now, unfit)
         resting = {pause.game for pause in self.pause_conditions(state, now)}
         default = balance.most_underserved(resting) or balance.most_underserved()
         return {
@@ -144,7 +145,8 @@ class SelfplayScheduler:
 
     def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""
-        weights, learner = self._settings.scheduler.weights.normalised, state.learner(game)
+        weights = self._settings.scheduler.weights.normalised
+        learner = state.learner(game)
         newest = learner.total_data.newest_at
         needed, new_games = self._training.games_needed_and_new(learner)
         curriculum = self._settings.curriculum
@@ -184,7 +186,8 @@ class SelfplayScheduler:
 
     def has_enough_bootstrap_games(self, state: ClusterState, game: str, now: float) -> bool:
         """Whether the heuristic has played enough for the first net: more games would crowd out those of that net."""
-        selfplay, learner = self._settings.selfplay, state.learner(game)
+        selfplay = self._settings.selfplay
+        learner = state.learner(game)
         return (
             selfplay.bootstrap == "heuristic"
             and learner.current is None
@@ -214,7 +217,9 @@ class SelfplayScheduler:
 
     def build_task(self, state: ClusterState, game: str) -> SelfplayTask:
         """The task of a selfplay job of a configuration that is queued now."""
-        selfplay, learner, model = self._settings.selfplay, state.learner(game), self.choose_model(state, game)
+        selfplay = self._settings.selfplay
+        learner = state.learner(game)
+        model = self.choose_model(state, game)
         first = learner.current is None
         opponents = [] if first or not selfplay.heuristic_share else [("heuristic", selfplay.heuristic_share)]
         if not first and selfplay.previous_share and learner.rollback_target:
@@ -241,7 +246,8 @@ def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> M
 
 def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float:
     """The weight of one configuration; a net counts from the first rebalancing after it was made."""
-    curriculum, weight = settings.curriculum, 1.0
+    curriculum = settings.curriculum
+    weight = 1.0
     if not curriculum.adaptive:
         return weight
     settled = now - now % curriculum.rebalance_seconds
@@ -264,7 +270,8 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
     if len(nodes) < len(games):
         groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
         return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
-    played, scale = _last_played_game_by_node(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
+    played = _last_played_game_by_node(state, set(nodes))
+    scale = len(nodes) / (sum(shares.values()) or 1.0)
     players = {game: [node for node in nodes if played.get(node) == game] for game in games}
 
     def surplus(game: str) -> float:
@@ -274,7 +281,8 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
         if played.get(node) not in players:
             players[min(games, key=surplus)].append(node)
     while donors := [game for game in games if len(players[game]) > 1]:
-        ahead, behind = max(donors, key=surplus), min(games, key=surplus)
+        ahead = max(donors, key=surplus)
+        behind = min(games, key=surplus)
         if surplus(ahead) - surplus(behind) <= IMBALANCE:
             break
         players[behind].append(players[ahead].pop())

@@ -45,7 +45,8 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: SoloTrai
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
     reason = ""
     if settings.training.trusted_network:
-        host, batch = state.members[run.node or ""], run.task.batch
+        host = state.members[run.node or ""]
+        batch = run.task.batch
         machines, reason = DdpGroupPlanner(state, settings).group_size(host, batch, run.cores, pace.alone_s)
         if machines > 1:
             return DistributedTrainingPlan("ddp", machines, gpus_used_for_batch(host, batch))

@@ -64,7 +64,8 @@ def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s
     most = diloco_machines_max(state, settings, job_devices_max(job.task))
     if most == 1 or settings.training.machines != "auto":
         return most
-    learner, runs = state.learner(job.game), active_run_count(state, settings)
+    learner = state.learner(job.game)
+    runs = active_run_count(state, settings)
     net = learner.nets.get(learner.player or "")
     wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
     run_s = max(min_new_net_interval_s(state, job.game), min(alone_s, RUN_S))
@@ -73,7 +74,8 @@ def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s
 
 def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
-    busy, devices = {it.node for it in state.jobs.active.values() if it.kind == "training"}, job_devices_max(job.task)
+    busy = {it.node for it in state.jobs.active.values() if it.kind == "training"}
+    devices = job_devices_max(job.task)
     free = [it for it in _eligible_trainers(state, settings) if it.node not in busy]
     free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, derive_seed(f"{job.game}/{it.node}", 0)))
     return [it.node for it in free]
@@ -86,6 +88,7 @@ def active_run_count(state: ClusterState, settings: Settings) -> int:
 
 def _eligible_trainers(state: ClusterState, settings: Settings) -> list[Member]:
     """The members that may train; those without a GPU only if a person has set the number of machines."""
-    trust, needs_gpu = TrustPolicy.from_settings(settings), settings.training.machines == "auto"
+    trust = TrustPolicy.from_settings(settings)
+    needs_gpu = settings.training.machines == "auto"
     found = (it for it in state.members.values() if it.cores and (it.gpus or not needs_gpu))
     return [it for it in found if it.is_real and not it.draining and not trust.refusal_reason(it.origin, "training")]

@@ -38,7 +38,8 @@ def decide_experiments(
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
             commands += [DiscardNodeTrials(experiment=experiment.id, node=node) for node in suspects]
             continue
-        jobs, last = state.jobs.active_trials(experiment.id), experiment.usage
+        jobs = state.jobs.active_trials(experiment.id)
+        last = experiment.usage
         slots = cluster_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
         reading = {"busy": sum(job.status in ASSIGNED for job in jobs), "slots": 0 if state.halt else slots}
         usage = last.advance(now).model_copy(update=reading)
@@ -112,7 +113,8 @@ def _concurrent_trials_max(experiment: Experiment, usage: ExperimentSlotUsage, o
     share = experiment.plan.share
     quota = share * usage.slots
     whole = floor(quota + ROUNDING)
-    saved_s, excess_s = share * usage.capacity_s - usage.used_s, (whole + 1 - quota) * expected_trial_s(experiment)
+    saved_s = share * usage.capacity_s - usage.used_s
+    excess_s = (whole + 1 - quota) * expected_trial_s(experiment)
     has_extra = quota - whole > ROUNDING and (saved_s >= excess_s / 2 or not (whole or experiment.results))
     spare = usage.slots if share == 1 else max(1, usage.slots - 1)  # the loop's runs and gauntlets keep a slot
     return min(whole + has_extra, spare - others)
@@ -130,7 +132,8 @@ def _queue_trials(state: ClusterState, experiment: Experiment, jobs: Sequence[Jo
     design = experiment.plan.design
     taken = {*experiment.results, *(job.task.number for job in jobs if job.task.kind == "trial")}
     for number in [number for number in range(design.trials) if number not in taken][:count]:
-        total, seed = state.learner(design.game).total_data, derive_seed(f"trial/{design.seed}", number)
+        total = state.learner(design.game).total_data
+        seed = derive_seed(f"trial/{design.seed}", number)
         shared = {"seed": seed, "rows_made": total.rows, "games_made": total.games}
         runs = tuple(run.model_copy(update=shared) for run in design.runs)
         task = TrialTask(**dict(design) | {"runs": runs}, experiment=experiment.id, number=number)

@@ -109,7 +109,8 @@ class GpuAllocator:
 
     def must_wait_for_gpu(self, task: Task) -> bool:
         """Whether a job that has found no GPU should wait for one instead of running on cores."""
-        now, ledgers = self._monotonic(), self._refresh_ledgers()
+        now = self._monotonic()
+        ledgers = self._refresh_ledgers()
         if task.kind == "trial":
             return task.needs_gpu
         if not isinstance(task, TrainingTask):  # a gauntlet takes turns with the runs on an exclusive GPU
@@ -129,8 +130,10 @@ class GpuAllocator:
 
     def try_allocate(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
         """Grant a process up to `count` GPUs, without preempting others; only selfplay can be `preemptible`."""
-        now, ledgers = self._monotonic(), self._refresh_ledgers()
-        slots, preemptible = self._slots(len(ledgers)), preemptible and kind == "selfplay"
+        now = self._monotonic()
+        ledgers = self._refresh_ledgers()
+        slots = self._slots(len(ledgers))
+        preemptible = preemptible and kind == "selfplay"
         fitting = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
         if preemptible and (limit := self._selfplay_max()) is not None:
             fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < limit
@@ -173,7 +176,9 @@ class GpuAllocator:
 
     def check_device_report(self, job: str, report: JobMessage) -> None:
         """Check a job's report: logs a device that was not granted, and starts a cooldown for one that has failed."""
-        grant, event, device = self._grants.get(job), report.get("event"), reported_device(report)
+        grant = self._grants.get(job)
+        event = report.get("event")
+        device = reported_device(report)
         if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):
             logger.warning("job %s: %s", job, warning)
         if grant is None:
@@ -181,10 +186,12 @@ class GpuAllocator:
         grant.out_of_memory |= event == OUT_OF_MEMORY_EVENT
         for ledger in (self._ledgers[gpu.index] for gpu in grant.gpus):
             if device:
-                grant.settled_at, grant.on_gpu = self._monotonic(), device != CPU
+                grant.settled_at = self._monotonic()
+                grant.on_gpu = device != CPU
                 ledger.has_cuda = any(other.on_gpu for other in ledger.grants.values())
             elif event == "done" and grant.kind == "training":
-                ledger.training_cooldown_s, self._refused_at = COOLDOWN_S, inf
+                ledger.training_cooldown_s = COOLDOWN_S
+                self._refused_at = inf
             elif event == "device_failed":
                 if not (grant.out_of_memory and any(other is not grant for other in ledger.preemptible_grants)):
                     ledger.record_failure(grant.kind, self._monotonic())
@@ -207,7 +214,8 @@ class GpuAllocator:
             await asyncio.sleep(POLL_S)
         fits = True
         for ledger in ledgers:
-            is_short, is_alone = ledger.free_bytes(job) < required_gpu_bytes(kind), len(ledger.grants) == 1
+            is_short = ledger.free_bytes(job) < required_gpu_bytes(kind)
+            is_alone = len(ledger.grants) == 1
             if kind == "training":
                 ledger.is_low_on_memory = is_short and is_alone
             fits &= not is_short and (is_alone or not ledger.gpu.exclusive)

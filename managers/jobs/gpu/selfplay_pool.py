@@ -30,7 +30,9 @@ class SelfplayGpuPool:
 
     def __init__(self, grants: GpuAllocator, launcher: ports.Launcher, stop_s: Callable[[], float]) -> None:
         """`stop_s()` is how long a process may take to save its games and exit."""
-        self.grants, self.launcher, self.stop_s = grants, launcher, stop_s
+        self.grants = grants
+        self.launcher = launcher
+        self.stop_s = stop_s
         self._games: dict[str, str] = {}  # by process, in the order in which they began to wait
         self._scheduled_at = -inf
         self._rotated_at: float | None = None
@@ -98,7 +100,8 @@ class PooledSelfplayProcess:
     """A JobProcess that is launched and stopped as its placement changes; totals span launches."""
 
     def __init__(self, pool: SelfplayGpuPool, request: ports.LaunchRequest) -> None:
-        self._pool, self._request = pool, request
+        self._pool = pool
+        self._request = request
         self._child: ports.JobProcess | None = None
         self._gpu = ""  # of the latest launch
         self._launches = 0
@@ -136,7 +139,8 @@ class PooledSelfplayProcess:
 
     async def reports(self) -> AsyncIterator[ports.JobMessage]:
         """Yield the reports of each launch, and progress with `standby` 1 in between."""
-        reported_at, clock = -inf, asyncio.get_running_loop().time
+        reported_at = -inf
+        clock = asyncio.get_running_loop().time
         try:
             while self._child is not None or not self._is_stopped:
                 if (child := self._child) is not None:
@@ -180,7 +184,8 @@ class PooledSelfplayProcess:
         return replace(usage, cpu_s=usage.cpu_s + self._exit.cpu_s)
 
     async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
-        earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_reassigned(child))
+        earlier = self._totals
+        watching = asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
             async for report in child.reports():
                 if (event := report.get("event")) in SUMMED_EVENTS:

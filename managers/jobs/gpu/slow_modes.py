@@ -21,13 +21,15 @@ class GpuSlowModeTracker:
     """The latest fallback of each kind on one node."""
 
     def __init__(self, node: str, monotonic: Callable[[], float]) -> None:
-        self._node, self._monotonic = node, monotonic
+        self._node = node
+        self._monotonic = monotonic
         self._latest: dict[str, Condition] = {}  # by kind
         self._reported_at: dict[tuple[str, str], float] = {}  # by kind and affected job
 
     def record_report(self, job: str, report: JobMessage) -> None:
         """Record any report of a job that runs on a GPU."""
-        now, kind = self._monotonic(), str(report.get(FALLBACK_EVENT))
+        now = self._monotonic()
+        kind = str(report.get(FALLBACK_EVENT))
         recent = {key: at for key, at in self._reported_at.items() if now - at < LINGER_S}
         self._reported_at = {key: now if key[1] == job else at for key, at in recent.items()}
         if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:

@@ -48,9 +48,11 @@ def classify_exit(
     if end_cause is not None and end_cause[0] is not ExitCause.STOPPED:
         cause, error = end_cause
     elif end_cause is not None and (code == 0 or number in {signal.SIGTERM, signal.SIGKILL}):
-        cause, error = ExitCause.STOPPED, ""
+        cause = ExitCause.STOPPED
+        error = ""
     elif code == 0:
-        cause, error = ExitCause.DONE, ""
+        cause = ExitCause.DONE
+        error = ""
     else:
         cause, error = _classify_failure(code, number, tail.error_message(), starved=starved)
     out_of_memory = cause is ExitCause.MEMORY or (starved and cause in {ExitCause.KILLED, ExitCause.FAILED})

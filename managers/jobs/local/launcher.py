@@ -180,7 +180,8 @@ class LocalLauncher:
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
         spec = request.folder / orphans.SPEC_FILE
-        name, fence = request.name, request.fence
+        name = request.name
+        fence = request.fence
         record = orphans.JobPidRecord(name=name, fence=fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
         write_atomic(spec, request.spec)
         orphans.write_pid_record(request.folder, record)
@@ -253,7 +254,9 @@ class LocalLauncher:
     def _enforce_limits(self, child: LocalJobProcess) -> None:
         if child.is_ending:
             return
-        usage, max_bytes, hang_s = child.usage(), child.request.memory_bytes_max, self._get_hang_s()
+        usage = child.usage()
+        max_bytes = child.request.memory_bytes_max
+        hang_s = self._get_hang_s()
         if max_bytes is not None and usage.rss_bytes > max_bytes:
             reason = memory_limit_message(child.request.kind, usage.rss_bytes, max_bytes)
             self._tasks.create_task(child.terminate(ExitCause.MEMORY, reason, 0.0))

@@ -77,7 +77,8 @@ def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[LeftoverJob]
     left = _find_live_processes(list(alive.values())) if any(found.values()) else {}
     leftovers = []
     for folder, record in known.items():
-        pids, gone = found.get(record.mark, set()), not left.get(record.mark)
+        pids = found.get(record.mark, set())
+        gone = not left.get(record.mark)
         if pids:
             leftovers.append(LeftoverJob(record.name, record.fence, tuple(sorted(pids)), gone))
         if gone:

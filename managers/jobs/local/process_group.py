@@ -190,7 +190,8 @@ def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]
 
 
 def _sum_usage(pids: Iterable[int]) -> ProcessUsage:
-    rss_bytes, cpu_s = 0, 0.0
+    rss_bytes = 0
+    cpu_s = 0.0
     for pid in pids:
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)
@@ -206,7 +207,8 @@ class OomKillDetector:
     def __init__(
         self, count: Callable[[], int] = oom_kill_count, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        self._count, self._monotonic = count, monotonic
+        self._count = count
+        self._monotonic = monotonic
         self._known: int | None = None
         self._rose_at = -math.inf
 

@@ -75,7 +75,8 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
     status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
     rows = build_advice_rows(status, machines)
     hints = (it.summary for it in status.conditions if it.type is ConditionType.UPGRADE_PENDING and not it.forwarded)
-    headline, more = choose_headline(status, rows), max(0, len(rows) - ADVICE_MAX)
+    headline = choose_headline(status, rows)
+    more = max(0, len(rows) - ADVICE_MAX)
     return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
 
 
@@ -126,8 +127,10 @@ def _choose_style(condition: Condition) -> AdviceStyle:
 
 
 def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
-    first, style = group[0], _choose_style(group[0])
-    nodes, games = {condition.node for condition in group}, {condition.game for condition in group}
+    first = group[0]
+    style = _choose_style(group[0])
+    nodes = {condition.node for condition in group}
+    games = {condition.game for condition in group}
     text, detail = _describe_condition(first) if len(group) == 1 else _describe_group(style, group)
     return AdviceRow(
         id=row_id,
@@ -143,7 +146,8 @@ def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition
 
 def _describe_condition(condition: Condition) -> tuple[str, str]:
     """The text of a row, which names the affected node, and the cause."""
-    node, message = condition.node, condition.message
+    node = condition.node
+    message = condition.message
     if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
         text = f"The installed champion of {condition.game} on {node} is {condition.reason.lower()}."
         return text, as_sentence(message)
@@ -174,7 +178,8 @@ def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str
 
 def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> RemedyButton | None:
     """The button of a row, where it depends on more than the type."""
-    first, efficiency = group[0], status.gpu_efficiency
+    first = group[0]
+    efficiency = status.gpu_efficiency
     match None if first.forwarded else first.type:
         case ConditionType.SERVICE_DOWN if len(group) == 1:
             path = f"/admin/daemons/{first.subject}/restart"
@@ -196,10 +201,12 @@ def _estimate_lost_work(
     status: NodeStatus, machines: Sequence[NodeRow], group: Sequence[Condition]
 ) -> tuple[float, str]:
     """The share of the cluster's work that a row costs (0: none, or unknown), and the cost as text."""
-    first, lost = group[0], sum(condition.value or 0.0 for condition in group)
+    first = group[0]
+    lost = sum(condition.value or 0.0 for condition in group)
     total = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
     games = [game for game in status.games if any(game.game == condition.game for condition in group)]
-    share, text = 0.0, ""
+    share = 0.0
+    text = ""
     match None if first.forwarded else first.type:
         case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
             share = min(1.0, len(group) / total)
@@ -214,12 +221,14 @@ def _estimate_lost_work(
             text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
         case ConditionType.GAMES_UNAVAILABLE:
             played = max(1, lost, *(game.games for game in games))
-            share, text = lost / played / max(1, len(status.games)), f"{lost:,.0f} of {played:,.0f} games"
+            share = lost / played / max(1, len(status.games))
+            text = f"{lost:,.0f} of {played:,.0f} games"
         case _ if _choose_style(first).level != "bad" or first.type is ConditionType.RESULTS_REJECTED:
             pass
         case _ if first.game:
             share = sum(1 / len(status.games) if game.selfplay_share is None else game.selfplay_share for game in games)
             text = f"{100 * share:.0f} % of selfplay" if share else ""
         case _:
-            share, text = 1.0, FIXED_COSTS.get(first.type, "")
+            share = 1.0
+            text = FIXED_COSTS.get(first.type, "")
     return share, text

@@ -111,7 +111,8 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     if not champions:
         return None
     game, champion = champions[0]
-    age_s, distribution = status.at - champion.since, status.model_distribution.get(champion.sha256)
+    age_s = status.at - champion.since
+    distribution = status.model_distribution.get(champion.sha256)
     age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {text_format.format_date(champion.since)}"
     parts = [describe_strength(champion), age]
     if distribution is not None:

@@ -90,7 +90,8 @@ class IncidentTracker:
 
     def _inherited_resolution(self, key: ConditionKey) -> ChangeKind | None:
         """The outcome of an incident from an earlier run or another leader, which this process has not seen itself."""
-        (kind, node, game, subject), observer = key, self.observer
+        kind, node, game, subject = key
+        observer = self.observer
         for duty in observer.duties if node in {"", observer.node} else ():
             if (duty.name, duty.game) == (subject, game) and duty.state != "idle":  # its deadline has started anew
                 return "resolved" if (duty.last_success_at or 0.0) >= self._role_since - STALE_S else None
@@ -108,20 +109,25 @@ class IncidentTracker:
     def _advance_time(self, now: float, observer: TrackerContext) -> None:
         has_slept = now - self._now > SUSPENDED_S
         if has_slept:
-            self._awake_since, self._quiet_until = now, now + RESTART_S
-            self._first_seen, self._last_seen = {}, {}
+            self._awake_since = now
+            self._quiet_until = now + RESTART_S
+            self._first_seen = {}
+            self._last_seen = {}
         if has_slept or observer.is_leader != self.observer.is_leader:
-            self._role_since, self._confirmed = now, {}
+            self._role_since = now
+            self._confirmed = {}
         while len(self._confirmed) > CONFIRMED_MAX:
             del self._confirmed[next(iter(self._confirmed))]
         if observer.has_quorum and not has_slept:
             self._quiet_until = min(self._quiet_until, now + QUIET_START_S)
-        self._now, self.observer = now, observer
+        self._now = now
+        self.observer = observer
 
 
 def _describe_condition(condition: Condition) -> str:
     """The message of a condition as a sentence that names its node."""
-    node, message = condition.node, condition.message
+    node = condition.node
+    message = condition.message
     if not node:
         return as_sentence(message)
     return add_period(message if message.startswith((f"{node} ", f"{node}:")) else f"{node}: {message}")

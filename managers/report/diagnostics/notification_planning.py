@@ -54,7 +54,8 @@ def merge_notification_logs(own: NotificationLog, other: NotificationLog) -> Not
 
 def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[Notification]:
     """At most one message with all new incidents, and one with all resolved ones, to be sent in this order."""
-    notifications, raised = [], _find_unsent_incidents(now, tracker, log, delay)
+    notifications = []
+    raised = _find_unsent_incidents(now, tracker, log, delay)
     for changes in (raised, list(_find_resolved_incidents(now, tracker, log))):
         if changes:
             text = one_line(" ".join(dict.fromkeys(text for _, text in summarize_changes(changes))), TEXT_MAX)
@@ -69,11 +70,13 @@ def _find_unsent_incidents(
 ) -> list[IncidentChange]:
     """Once one incident is due, younger ones join its message: they often have the same cause."""
     notified = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
-    unsent, is_due = [], False
+    unsent = []
+    is_due = False
     for key, condition in tracker.open.items():
         if condition.severity is Severity.INFO or notified.get(key) in {condition.severity, Severity.CRITICAL}:
             continue
-        delay_s, active_s = delay(condition), tracker.active_duration_s(key)
+        delay_s = delay(condition)
+        active_s = tracker.active_duration_s(key)
         if delay_s is not None and active_s and not _is_throttled(now, log.get(condition.type)):
             unsent.append(condition)
             is_due |= active_s >= delay_s
@@ -103,7 +106,8 @@ def _build_log_entries(now: float, log: NotificationLog, changes: Iterable[Incid
         by_topic.setdefault(change.condition.type.value, []).append(change)
     entries = {}
     for topic, group in by_topic.items():
-        previous, changed = log.get(topic, NotificationLogEntry()), {condition.key for _, condition in group}
+        previous = log.get(topic, NotificationLogEntry())
+        changed = {condition.key for _, condition in group}
         firing = [condition for condition in previous.firing if condition.key not in changed]
         firing += [condition.model_copy(update=UNLOGGED) for change, condition in group if change == "raised"]
         sent_at = (*previous.sent_at, now)[-BURST:] if firing else previous.sent_at

@@ -62,7 +62,8 @@ class OutageDetector:
         if now - self._updated_at > SUSPENDED_S:
             self._contacts_valid_at = now if self._updated_at == -math.inf else now + STARTUP_S
             self._awake_since, self._lost_at, self._contacted = now, {}, set()
-        self._updated_at, members = now, view.state.members
+        self._updated_at = now
+        members = view.state.members
         if now >= self._contacts_valid_at:
             self._contacted = {*self._contacted, *view.reachable} & members.keys()
         lost = {*view.unreachable, *view.disconnected_voters} & members.keys()
@@ -130,10 +131,12 @@ def _node_down_condition(node: str, absence: AbsenceReason) -> Condition:
 def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     voters = state.acting_voters
     missing = [node for node in voters if node in absent]
-    responding, majority = len(voters) - len(missing), len(voters) // 2 + 1
+    responding = len(voters) - len(missing)
+    majority = len(voters) // 2 + 1
     if not missing or responding > majority:
         return
-    count, remedy = f"{responding} of {len(voters)} voters responding", f"Restart {join_names(missing)}"
+    count = f"{responding} of {len(voters)} voters responding"
+    remedy = f"Restart {join_names(missing)}"
     if responding < majority:
         yield Condition(
             type=ConditionType.QUORUM_LOST,
@@ -156,7 +159,8 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> I
 
 
 def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
-    state, failed = view.state, {}
+    state = view.state
+    failed = {}
     workers = [member for member in state.members.values() if member.cores]
     for member in workers:
         node = member.node
@@ -166,16 +170,20 @@ def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReaso
             return
         failed[node] = "down" if node in down else view.unschedulable[node]
     if failed:
-        reason, severity = "WorkersFailed", Severity.CRITICAL
+        reason = "WorkersFailed"
+        severity = Severity.CRITICAL
         remedy = f"Check {join_names([f'{node} ({cause})' for node, cause in failed.items()])}."
     elif workers:
-        reason, severity = "Drained", Severity.INFO
+        reason = "Drained"
+        severity = Severity.INFO
         remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."
     elif state.invitations or NodeTrustOrigin.RENTED in state.former_members.values():
-        reason, severity = "NoGuests", Severity.INFO
+        reason = "NoGuests"
+        severity = Severity.INFO
         remedy = "No rented or invited machine is connected. Wait for one to start, or add a machine."
     else:
-        reason, severity = "NoWorkers", Severity.WARNING
+        reason = "NoWorkers"
+        severity = Severity.WARNING
         remedy = "All nodes only coordinate. Add a machine, or restart a node without node.disable_local_tasks."
     message = "No machine is accepting jobs."
     yield Condition(type=ConditionType.NO_COMPUTE, reason=reason, severity=severity, message=message, remedy=remedy)

@@ -238,7 +238,8 @@ def _check_regressions(status: NodeStatus) -> Iterator[Condition]:
                 game=game.game,
             )
         if champion.kind == "rollback" and status.at - champion.since < RECENT_S and not game.paused:
-            when, label = format_ago(champion.since, status.at), champion_label(champion)
+            when = format_ago(champion.since, status.at)
+            label = champion_label(champion)
             yield Condition(
                 type=ConditionType.CHAMPION_ROLLED_BACK,
                 message=f"The champion of {game.game} was rolled back {when}: {label} is champion again.",
@@ -267,7 +268,8 @@ def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
     latest = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
     stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
     if status.at - latest >= RECENT_S and stalled:
-        when, names = format_since(latest, status.at), join_names([game.game for game in stalled])
+        when = format_since(latest, status.at)
+        names = join_names([game.game for game in stalled])
         message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
         remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
         yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
@@ -291,7 +293,8 @@ def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
 
 def _check_offline_shards(status: NodeStatus) -> Iterator[Condition]:
     for missing in status.missing:
-        games, nodes = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)", missing.nodes
+        games = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)"
+        nodes = missing.nodes
         yield Condition(
             type=ConditionType.GAMES_UNAVAILABLE,
             severity=Severity.INFO,  # the alarm is NodeDown

@@ -101,7 +101,8 @@ class SlowdownAnalyzer:
         return max(0.0, 1 - others / member.cores)
 
     def _no_contact_condition(self, row: NodeRow) -> Condition:
-        for_s, probed = row.heard_ago_s, self._inputs.seen.probed.get(row.node_id, "")
+        for_s = row.heard_ago_s
+        probed = self._inputs.seen.probed.get(row.node_id, "")
         how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
@@ -114,7 +115,8 @@ class SlowdownAnalyzer:
     def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
         """Why a machine gets no jobs, whatever its free capacity."""
         reason = unschedulable.infer_reason_code(row.unfit_reason, row.unfit)
-        colocated, machine = self._colocated.get(row.node_id, ()), self._inputs.seen.machines.get(row.node_id)
+        colocated = self._colocated.get(row.node_id, ())
+        machine = self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
         if colocated and machine is not None and reason != unschedulable.DUPLICATE_KEY:
@@ -148,8 +150,10 @@ class SlowdownAnalyzer:
             yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=row.round_trip_s)
 
     def _idle_causes(self, row: NodeRow) -> Iterator[Condition]:
-        state, now = self._inputs.state, self._inputs.now
-        jobs, member = self._jobs.get(row.node_id, []), state.members[row.node_id]
+        state = self._inputs.state
+        now = self._inputs.now
+        jobs = self._jobs.get(row.node_id, [])
+        member = state.members[row.node_id]
         idle = row.cores - sum(job.cores for job in jobs)
         latest = [job.started_at or now for job in jobs]
         since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
@@ -160,7 +164,8 @@ class SlowdownAnalyzer:
         selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
         if state.halt is not None:
             detail = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
-            reason, since = ConditionType.HALTED.value, state.halt.at
+            reason = ConditionType.HALTED.value
+            since = state.halt.at
         elif selfplay is not None:
             detail = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
         elif self._queued:
@@ -185,7 +190,8 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
     per_core = median_high(whole[row.node_id] / row.cores for row in free) if free else 0.0
     expected: dict[str, float | None] = {}
     for row in rows:
-        share, own = shares.get(row.node_id, 0.0), [row.node_id]
+        share = shares.get(row.node_id, 0.0)
+        own = [row.node_id]
         if not share or unschedulable.infer_reason_code(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
             expected[row.node_id] = 0.0
         elif row.hardware in best and alike[row.hardware] != own:

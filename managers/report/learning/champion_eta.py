@@ -70,7 +70,8 @@ class EtaEstimator:
 
     def time_left(self, job: Job) -> TimeEstimate:
         """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
-        run, spent_s = self.job_progress_metrics(job).run, self.elapsed_s(job)
+        run = self.job_progress_metrics(job).run
+        spent_s = self.elapsed_s(job)
         if run is not None:
             low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
             return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
@@ -131,7 +132,8 @@ def candidate_stage(
     eta: EtaEstimator, game: str, new_games: int, games_wanted: int, progress: Mapping[str, str]
 ) -> CandidateStage:
     """The furthest step that a candidate has reached; `progress` describes the running jobs, by id."""
-    learner, jobs = eta.state.learner(game), eta.state.jobs
+    learner = eta.state.learner(game)
+    jobs = eta.state.jobs
     passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
     if passed:
         return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
@@ -152,7 +154,8 @@ def _iter_milestones(
     eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool
 ) -> Iterator[PredictedMilestone]:
     learner = eta.state.learner(game)
-    ordinal, pass_rate = "next" if learner.has_learning_started else "first", pass_probability(learner)
+    ordinal = "next" if learner.has_learning_started else "first"
+    pass_rate = pass_probability(learner)
     gauntlet_time = eta.typical_job_duration(game, "gauntlet")
     training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
     gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
@@ -207,7 +210,8 @@ def _format_eta(when: TimeEstimate) -> str:
     about = f"in about {format_short_duration(when.likely_s)}"
     if when.low_s is None or when.high_s is None:
         return about
-    low, high = format_short_duration(when.low_s), format_short_duration(when.high_s)
+    low = format_short_duration(when.low_s)
+    high = format_short_duration(when.high_s)
     if low == high:
         return about
     if when.low_s < 1:

@@ -101,9 +101,11 @@ class FallbackDurationModel:
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
-            steps, cores = job.task.steps * job.task.batch / BATCH_MIN, job.cores
+            steps = job.task.steps * job.task.batch / BATCH_MIN
+            cores = job.cores
         else:
-            training, most = self.settings.training, max((it.cores for it in self.state.members.values()), default=1)
+            training = self.settings.training
+            most = max((it.cores for it in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
             cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
         return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)

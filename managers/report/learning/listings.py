@@ -148,7 +148,8 @@ def _list_old_scale_rows(state: ClusterState, learner: Learner) -> list[EloRow]:
 
 def _build_model_row(learner: Learner, sha256: str, numbers: NetVersionResolver) -> ModelRow:
     known = numbers.stored.get(sha256)
-    net, rating = learner.nets.get(sha256), learner.rating(sha256)
+    net = learner.nets.get(sha256)
+    rating = learner.rating(sha256)
     assert net is not None or known is not None, "it comes from one of the two"
     size = known.size_bytes if known is not None else net.size_bytes if net is not None else 0
     at = net.at if net is not None else known.registered_at.timestamp() if known is not None else 0.0

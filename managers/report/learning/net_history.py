@@ -67,7 +67,8 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
     """The latest gauntlet of a net whose job the state still has."""
     net = state.learner(game).nets.get(sha256)
     for job in reversed(state.jobs.finished.values()):
-        task, outcome = job.task, job.outcome
+        task = job.task
+        outcome = job.outcome
         if not isinstance(task, tasks.GauntletTask) or task.candidate != sha256:
             continue
         if isinstance(outcome, tasks.GauntletOutcome):
@@ -140,10 +141,12 @@ def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha25
     """A net and its ancestors, the net first. Reads the registry's index; StorageError if that fails."""
     present = registry.files.root.exists()
     known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
-    learner, lineage = state.learner(game), dict[str, NetAncestor]()
+    learner = state.learner(game)
+    lineage = dict[str, NetAncestor]()
     next_digest: str | None = sha256
     while next_digest is not None and next_digest not in lineage and len(lineage) < ANCESTORS_MAX:
-        net, version = learner.nets.get(next_digest), known.get(next_digest)
+        net = learner.nets.get(next_digest)
+        version = known.get(next_digest)
         job = None if net is None or net.job is None else state.jobs.get(net.job)
         lineage[next_digest] = _build_ancestor(game, next_digest, version, net, job)
         next_digest = net.parent if net is not None else version.parent if version is not None else None

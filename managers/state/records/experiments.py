@@ -82,7 +82,8 @@ class ExperimentSlotUsage(StateRecord):
     def advance(self, now: float) -> Self:
         """The sums at a later time."""
         elapsed_s = min(max(0.0, now - self.at), READING_MAX_S)
-        used_s, capacity_s = self.used_s + self.busy * elapsed_s, self.capacity_s + self.slots * elapsed_s
+        used_s = self.used_s + self.busy * elapsed_s
+        capacity_s = self.capacity_s + self.slots * elapsed_s
         return self.model_copy(update={"at": now, "used_s": used_s, "capacity_s": capacity_s})
 
 
@@ -146,7 +147,8 @@ def require_unfinished_trial(experiments: Experiments, task: TrialTask) -> None:
 def add_trial_result(experiment: Experiment, job: Job, number: int, outcome: TrialOutcome, now: float) -> Experiment:
     """Store the result of a trial; CommandRefused unless it has exactly the planned games."""
     design = experiment.plan.design
-    shape, variants = (ConfigKey.parse(design.game).players + 1, design.blocks), len(design.players) - 1
+    shape = (ConfigKey.parse(design.game).players + 1, design.blocks)
+    variants = len(design.players) - 1
     if [(len(counts), sum(counts)) for counts in outcome.counts] != [shape] * variants:
         raise CommandRefused(RefusalCode.WRONG_TRIAL_GAMES, job=job.id)
     result = TrialResult(job=job.id, node=job.node or "", took_s=now - (job.started_at or now), outcome=outcome)

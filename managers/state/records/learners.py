@@ -258,8 +258,10 @@ class Learner(StateRecord):
         All of them if there were more then than now: the run counted what `total_data` leaves out.
         """
         total = self.total_data
-        games, rows = total.games - self.trained_games, total.rows - self.trained_rows
-        games, rows = total.games if games < 0 else games, total.rows if rows < 0 else rows
+        games = total.games - self.trained_games
+        rows = total.rows - self.trained_rows
+        games = total.games if games < 0 else games
+        rows = total.rows if rows < 0 else rows
         return SelfplayCount(games=max(0, games - self.lost_games), rows=max(0, rows - self.lost_rows))
 
     def net_version(self, sha256: str) -> int | None:

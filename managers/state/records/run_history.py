@@ -93,7 +93,8 @@ def apply_ratings(history: RunHistory, ratings: Iterable[AgentRating]) -> RunHis
 
 def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
     """The history that finished jobs still show, for runs from before state schema 2; it has no training losses."""
-    runs, ratings = list[RunRecord](), list[AgentRating]()
+    runs = list[RunRecord]()
+    ratings = list[AgentRating]()
     for job in finished:
         if job.game == game:
             if isinstance(job.task, TrainingTask) and isinstance(job.outcome, TrainingOutcome):
@@ -105,10 +106,12 @@ def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
 
 def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSample]) -> RunRecord:
     """A guest may have written the outcome and the curve, so the task limits their steps."""
-    task, outcome = job.task, job.outcome
+    task = job.task
+    outcome = job.outcome
     assert isinstance(task, TrainingTask), "the job is a training"
     assert isinstance(outcome, TrainingOutcome), "the job has succeeded"
-    steps, by_step = min(outcome.steps, task.steps), {sample.step: sample for sample in curve}
+    steps = min(outcome.steps, task.steps)
+    by_step = {sample.step: sample for sample in curve}
     return RunRecord(
         number=previous.number + 1 if previous else 1,
         job=job.id,

@@ -161,7 +161,8 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
     member = members.require_member(state.members, payload.node, payload.session)
     if member.draining:
         raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
-    node, session = payload.node, payload.session
+    node = payload.node
+    session = payload.session
     jobs = queue.assign(state.jobs, payload.job, node=node, session=session, fence=change.seq, now=change.now)
     change.update(jobs=jobs)
     _add_job_transition(change, TransitionKind.JOB_LEASED, payload.job)

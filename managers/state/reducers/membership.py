@@ -61,7 +61,8 @@ def leave(state: ClusterState, name: str) -> ClusterState:
         return state.model_copy(update={"invitations": _without_key(state.invitations, name)})
     if name in state.view_tokens:
         return state.model_copy(update={"view_tokens": _without_key(state.view_tokens, name)})
-    remaining, former = members.leave(state.members, name), state.former_members
+    remaining = members.leave(state.members, name)
+    former = state.former_members
     if any(name in learner.data for learner in state.learners.values()):
         former = {**former, name: state.members[name].origin}
     return state.model_copy(update={"members": remaining, "former_members": former})

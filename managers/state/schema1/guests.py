@@ -126,7 +126,9 @@ def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[Cluste
 def upgrade_state(state: ClusterState) -> ClusterState:
     """Move the encoded facts to typed fields."""
     is_renting = _has_recent_renter(state)
-    members, invitations, view_tokens = dict[str, Member](), dict[str, GuestInvitation](), dict[str, ViewToken]()
+    members = dict[str, Member]()
+    invitations = dict[str, GuestInvitation]()
+    view_tokens = dict[str, ViewToken]()
     token_entries = dict[str, tuple[int, Member]]()
     for position, (name, member) in enumerate(state.members.items()):
         if not _is_token_entry(member):

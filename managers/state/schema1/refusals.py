@@ -117,7 +117,8 @@ def _convert_refusals(state: ClusterState, convert: Callable[[CommandResult], Co
 @cache
 def _sentence_pattern(code: RefusalCode) -> re.Pattern[str]:
     """The inverse of formatting a sentence: the groups of any match format to the same text again."""
-    pattern, seen = "", set[str]()
+    pattern = ""
+    seen = set[str]()
     for literal, name, _, _ in Formatter().parse(SENTENCES[code]):
         pattern += re.escape(literal)
         if name in seen:

@@ -77,7 +77,8 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
         return await submit_promotion(node, promotion, request)
 
     async def requests(_request: web.Request) -> web.Response:
-        state, accepted = node.state, node.promotion.accepted_tickets(REQUESTS_MAX)
+        state = node.state
+        accepted = node.promotion.accepted_tickets(REQUESTS_MAX)
         tickets = await asyncio.to_thread(list_tickets, state, REQUESTS_MAX, accepted)
         return json_response(responses.PromotionsResponse(requests=tickets, last_evaluation=last_evaluation(state)))
 

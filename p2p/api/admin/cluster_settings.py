@@ -63,7 +63,8 @@ class SettingsApi:
     """The handlers of the settings routes."""
 
     def __init__(self, node: NodeFacade, local_values: StartupSettings) -> None:
-        self._node, self._local_values = node, local_values
+        self._node = node
+        self._local_values = local_values
         self._write_lock = asyncio.Lock()  # concurrent requests build on each other instead of conflicting
 
     @property
@@ -79,10 +80,12 @@ class SettingsApi:
 
     async def _get_settings(self, request: web.Request) -> web.Response:
         try:
-            revision, reason = _require_stored_settings(self._node.state).revision, ""
+            revision = _require_stored_settings(self._node.state).revision
+            reason = ""
         except (NotFinalizedError, RequestError) as error:
             revision, reason = 0, str(error)
-        ignored, sources = self._local_values.ignored, self._node.setting_sources
+        ignored = self._local_values.ignored
+        sources = self._node.setting_sources
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
             sources = dict.fromkeys(explicitly_set_values(self._node.settings), "set")
         config = records.ClusterConfig(
@@ -125,7 +128,8 @@ class SettingsApi:
 
     async def _apply_game_action(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, records.GameListChangeRequest)
-        game, node = str(ConfigKey.parse_typed(body.game)), self._node
+        game = str(ConfigKey.parse_typed(body.game))
+        node = self._node
         return await self.apply_change(
             request, body, lambda _: settings_patch_for_game(node.settings, body.action, game)
         )
@@ -194,7 +198,9 @@ def _require_stored_settings(state: ClusterState) -> ClusterSettings:
 
 
 def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tuple[records.ClusterSetting, ...]:
-    values, explicit, defaults = cluster_values(settings), explicitly_set_values(settings), effective_values({})
+    values = cluster_values(settings)
+    explicit = explicitly_set_values(settings)
+    defaults = effective_values({})
     return tuple(
         records.ClusterSetting(
             key=key,
@@ -213,7 +219,8 @@ def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tup
 
 
 def _list_changes(before: Values, after: Values) -> tuple[records.SettingChange, ...]:
-    old, new = effective_values(before), effective_values(after)
+    old = effective_values(before)
+    new = effective_values(after)
     return tuple(
         records.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
         for key in sorted({*before, *after})

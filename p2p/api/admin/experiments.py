@@ -33,7 +33,8 @@ class ExperimentsApi:
     """The handlers of the experiment routes."""
 
     def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
-        self._node, self._settings = node, settings
+        self._node = node
+        self._settings = settings
         self._start_lock = asyncio.Lock()  # so the newest experiment is that of the request
 
     @property
@@ -60,7 +61,8 @@ class ExperimentsApi:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
-        body, node = await parse_request_body(request, schemas.ExperimentRequest), self._node
+        body = await parse_request_body(request, schemas.ExperimentRequest)
+        node = self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
@@ -88,7 +90,8 @@ class ExperimentsApi:
         return await self._show_experiment(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
-        body, experiment = await parse_request_body(request, schemas.AdoptRequest), self._require_experiment(request)
+        body = await parse_request_body(request, schemas.AdoptRequest)
+        experiment = self._require_experiment(request)
         variant = _choose_variant_to_adopt(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,

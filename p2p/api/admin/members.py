@@ -32,7 +32,8 @@ from p2p.membership.member_admin import (
 from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
-PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
+PAUSE = "POST /admin/nodes/{node}/pause"
+RESUME = "POST /admin/nodes/{node}/resume"
 CONTACTS_MAX = 3  # voter addresses in a join token
 
 
@@ -106,8 +107,10 @@ def access_token_handlers(leader: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:
-        body, rows = await parse_request_body(request, guest_tokens.CreateTokensRequest), []
-        contacts, until = list_voter_contacts(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
+        body = await parse_request_body(request, guest_tokens.CreateTokensRequest)
+        rows = []
+        contacts = list_voter_contacts(leader.state)[:CONTACTS_MAX]
+        until = leader.clock() + body.for_s
         if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
         for _ in range(body.uses):

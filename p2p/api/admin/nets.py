@@ -43,7 +43,9 @@ class NetsApi:
     """The leader handles the routes under /admin; every node serves downloads."""
 
     def __init__(self, node: NodeFacade, files: FileExchangeContext, operations: PolledOperations) -> None:
-        self._node, self._files, self._operations = node, files, operations
+        self._node = node
+        self._files = files
+        self._operations = operations
         self.handlers: Handlers = {
             "POST /admin/models": self._add_net,
             "POST /admin/models/{sha256}/label": self._set_label,
@@ -94,7 +96,8 @@ class NetsApi:
 
     def _build_label_command(self, game: str, sha256: str, body: LabelRequest) -> LabelNet:
         """Checks the name early, so that a net is not added when its name is then refused."""
-        state, name = self._node.state, None if body.name is None else normalize_name(body.name)
+        state = self._node.state
+        name = None if body.name is None else normalize_name(body.name)
         if name is not None or body.note is not None:
             require_schema(state.schema_version, LabelNet.SINCE, "naming a net")
         if name and (other := find_named_net(state.learners.values(), name)) is not None and other.sha256 != sha256:
@@ -108,7 +111,8 @@ class NetsApi:
     async def _queue_dry_run_gauntlet(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, DryRunGauntletRequest)
         net = await find_model(self._node, request.match_info["sha256"])
-        state, settings = self._node.state, self._node.settings
+        state = self._node.state
+        settings = self._node.settings
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)

@@ -54,7 +54,8 @@ class NetPathTranslator:
     @property
     def translations_by_route(self) -> Mapping[str, ForwardedBodyRewriters]:
         """The translations, by route."""
-        localize, explain = self._localize_response_paths, rewrite_old_leader_error
+        localize = self._localize_response_paths
+        explain = rewrite_old_leader_error
         return {
             "POST /admin/promote": ForwardedBodyRewriters(self._rewrite_promote_body, localize, explain),
             "GET /admin/promote": ForwardedBodyRewriters(response=self._localize_ticket_list),

@@ -70,7 +70,8 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
 
 def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
     """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
-    target, exported = folder.exports(game), dict[str, FileRef]()
+    target = folder.exports(game)
+    exported = dict[str, FileRef]()
     make_folder(target)
     for shard in window:
         arrays = shard_path(folder, game, shard.stem)
@@ -145,7 +146,9 @@ def _rank_nodes_for_job(node: NodeFacade, command: Enqueue) -> tuple[RankedNode,
 
 
 def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_triggers.NodeRankingResponse:
-    scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
+    scheduler = SelfplayScheduler(node.settings)
+    machines = node.local.machines
+    rows = []
     unfit = node.local.unfit_nodes
     configs = scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
     for ranked in _rank_nodes_for_job(node, command):
@@ -176,7 +179,8 @@ def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
     async def sync(request: web.Request) -> web.Response:
         what = (await parse_request_body(request, SyncRequest)).what
         passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
-        before, done = sum(it.fetched for it in passes), True
+        before = sum(it.fetched for it in passes)
+        done = True
         for it in passes:
             done &= await it.trigger_and_await_pass(SYNC_WAIT_S / len(passes))
         response = SyncResponse(
@@ -195,7 +199,8 @@ def start_training_handlers(node: NodeFacade) -> Handlers:
 
     async def train(request: web.Request) -> web.Response:
         body = await parse_request_body(request, TrainRequest)
-        game, state = str(ConfigKey(body.board_type, body.num_players)), node.state
+        game = str(ConfigKey(body.board_type, body.num_players))
+        state = node.state
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:
             raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)

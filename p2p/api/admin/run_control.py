@@ -40,7 +40,8 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
 
     async def control_daemon(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
-        name, action = request.match_info["name"], request.match_info["action"]
+        name = request.match_info["name"]
+        action = request.match_info["action"]
         if action not in ACTIONS:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)
         if name not in node.local.service_statuses:

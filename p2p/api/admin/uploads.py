@@ -101,16 +101,19 @@ class UploadsApi:
 
     async def _start_upload(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, StartUploadRequest)
-        filename, key = one_line(body.filename), None if body.game is None else ConfigKey.parse_typed(body.game)
+        filename = one_line(body.filename)
+        key = None if body.game is None else ConfigKey.parse_typed(body.game)
         if body.size_bytes > SIZE_MAX:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
         if not body.size_bytes:
             raise RequestError(f"{filename} is empty; copy or download the net again")
         reserve_bytes = int(self._node.settings.node.disk_floor_gb * GB)
         upload = await self._store.start_upload(filename, body.size_bytes, reserve_bytes)
-        upload.key, upload.checksum = key, body.sha256
+        upload.key = key
+        upload.checksum = body.sha256
         if body.sha256 is not None and await asyncio.to_thread(self._is_net_registered, body.sha256, key):
-            upload.received_bytes, upload.net = body.size_bytes, body.sha256
+            upload.received_bytes = body.size_bytes
+            upload.net = body.sha256
         return await self._respond_with_status(upload, 201)
 
     async def _write_chunk(self, request: web.Request) -> web.Response:

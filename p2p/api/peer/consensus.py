@@ -74,7 +74,8 @@ def watch_and_propose_handlers(
             min(WAIT_MAX_S, float(_parse_uint_param(request, "wait"))),
             None if snapshot < 0 else (snapshot, _parse_uint_param(request, "offset")),
         )
-        wants_zlib, content = _parse_uint_param(request, "zlib"), await feed.answer(wanted)
+        wants_zlib = _parse_uint_param(request, "zlib")
+        content = await feed.answer(wanted)
         if wants_zlib:
             is_small = len(content) <= INLINE_BYTES_MAX
             content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
@@ -82,7 +83,8 @@ def watch_and_propose_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _require_voter(voters)
-        content, consensus = encode(await parse_request_body(request, CommandEnvelope)), node.local.consensus
+        content = encode(await parse_request_body(request, CommandEnvelope))
+        consensus = node.local.consensus
         made_at = _parse_uint_param(request, "version")
         if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
             text = f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet"

@@ -58,13 +58,16 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
     membership = leader.local.membership
 
     async def heartbeat(request: web.Request) -> web.Response:
-        report, node = await parse_request_body(request, NodeReport), request[SENDER]
+        report = await parse_request_body(request, NodeReport)
+        node = request[SENDER]
         if excess := describe_out_of_bounds(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")
-        state, at = leader.state, clocks.monotonic()
-        member, known = state.members.get(node), is_current_session(state, node, report.session)
+        state = leader.state
+        at = clocks.monotonic()
+        member = state.members.get(node)
+        known = is_current_session(state, node, report.session)
         if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, at):
             text = f"another process is running as {node}, with a copy of its data folder"
             raise RequestError(text, 409, code=CLONE_CODE)
@@ -72,7 +75,8 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             membership.record_heartbeat(node, report, at)
         summary = membership.leader_summary(state, at)
         summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
-        wants_gauges, is_extended = GAUGES in request.query, EXTENDED_QUERY in request.query
+        wants_gauges = GAUGES in request.query
+        is_extended = EXTENDED_QUERY in request.query
         if not is_extended:
             summary = summary.model_copy(update={"unfit_reasons": {}})
         response = HeartbeatResponse(

@@ -49,7 +49,8 @@ class NodeChampionProvider:
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
         """The champion with its net; the previous one until the new net has reached this node, else StorageError."""
         async with self._load_lock:
-            player, known = self.get_champion_info(game), self._loaded.get(game)
+            player = self.get_champion_info(game)
+            known = self._loaded.get(game)
             if player is None or player.sha256 is None:
                 return None
             if known is not None and known.file.sha256 == player.sha256:
@@ -64,7 +65,8 @@ class NodeChampionProvider:
             return self._loaded[game]
 
     async def _serve_champion_file(self, request: web.Request) -> web.Response:
-        sha256, state = request.match_info["sha256"], self._node.state
+        sha256 = request.match_info["sha256"]
+        state = self._node.state
         game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
         if game is None:
             raise RequestError(f"{sha256} is not a current champion; GET /players lists the champions", 404)

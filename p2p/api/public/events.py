@@ -37,7 +37,8 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
             last = request.headers.get(LAST_ID)
             cursor = parse_cursor(last) if last else parse_since_param(request)
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
-        limit, is_newest = json_io.parse_limit_param(request), json_io.parse_int_param(request, "newest", 0, 1)
+        limit = json_io.parse_limit_param(request)
+        is_newest = json_io.parse_int_param(request, "newest", 0, 1)
         page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, wanted)
         page = replace(page, entries=page.entries[-limit:])
         return json_io.raw_json_response(await asyncio.to_thread(encode_event_page, page))
@@ -64,7 +65,8 @@ def parse_since_param(request: web.Request) -> Cursor | None:
 
 def parse_event_filter(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can match no event."""
-    types, weights = parse_event_types(request), parse_importance_param(request)
+    types = parse_event_types(request)
+    weights = parse_importance_param(request)
     return EventFilter(types, weights, parse_game_param(request), json_io.get_query_param(request, "node"))
 
 

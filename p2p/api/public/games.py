@@ -109,7 +109,8 @@ class GameLookupApi:
         return json_io.raw_json_response(await self._live_cache.get_or_compute(key, make))
 
     async def _get_game(self, request: web.Request) -> web.Response:
-        own_only, first = SENDER in request, parse_from_ply_param(request)
+        own_only = SENDER in request
+        first = parse_from_ply_param(request)
         return json_io.raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
@@ -135,7 +136,8 @@ class GameLookupApi:
         missing = json.loads(response.content)
         stem = missing["stem"]
         named = (missing["node"], *self._exchange.peers.holders_of_digest_prefix(stem)) if stem else ()
-        others, calls = self._exchange.live_peers(), self._exchange.calls
+        others = self._exchange.live_peers()
+        calls = self._exchange.calls
         for node in dict.fromkeys((missing["node"], *named, *holders)):
             if node in others:
                 with suppress(CallError):

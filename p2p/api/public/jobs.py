@@ -43,7 +43,9 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
 
     async def jobs(request: web.Request) -> web.Response:
         wanted = await _parse_job_filter(source, request)
-        state, work, limit = source.state, source.job_activity, parse_limit_param(request)
+        state = source.state
+        work = source.job_activity
+        limit = parse_limit_param(request)
         eta = build_eta_estimator(state, source.settings, source.clock(), work)
 
         def make() -> JobsResponse:
@@ -71,7 +73,8 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
             return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
-        found, body = require_job(source, request), await parse_request_body(request, CancelJobRequest)
+        found = require_job(source, request)
+        body = await parse_request_body(request, CancelJobRequest)
         result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
@@ -89,7 +92,8 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
 
 
 async def _parse_job_filter(source: NodeFacade, request: web.Request) -> job_details.JobFilter:
-    status, kind = parse_choice_param(request, "status", STATUSES), parse_choice_param(request, "kind", KINDS)
+    status = parse_choice_param(request, "status", STATUSES)
+    kind = parse_choice_param(request, "kind", KINDS)
     net = await parse_model_param(source, request)
     return job_details.JobFilter(status, parse_game_param(request), kind, get_query_param(request, "node"), net)
 
@@ -113,7 +117,8 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 
 def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """Capture the current state in a function that builds the response in a thread."""
-    local, quarantined = source.local, source.local.membership.reliability.quarantined
+    local = source.local
+    quarantined = source.local.membership.reliability.quarantined
     context = job_details.DispatchContext(
         source.state,
         source.clock(),
@@ -123,7 +128,8 @@ def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobRespons
         quarantined,
         local.node_schemas(),
     )
-    work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
+    work = source.job_activity.get(job.id)
+    entries = source.journal.latest(EVENTS_KEPT_MAX)
     return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, context, entries)))
 
 

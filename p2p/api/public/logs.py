@@ -33,7 +33,8 @@ FOLLOW_S = 2.0  # between polls of a followed log: a node accepts only about 30 
 QUIET_POLLS = 7  # without a line, after which a comment shows that the stream is alive
 HOLDERS_QUERIED = 7  # more than get a copy, because the ranking changes as nodes come and go
 HOLDER_S = 2.0
-NODE_LINES, NODE_LINES_MAX = 200, 5000
+NODE_LINES = 200
+NODE_LINES_MAX = 5000
 NODE_LOG_BYTES_MAX = 1 << 20
 NODE_LINE_CHARS_MAX = 16_500  # a line of a node's log may hold a whole traceback
 
@@ -92,7 +93,8 @@ class LogsApi:
         return page.model_copy(update={"lines": await self._redact_secrets(page.lines)})
 
     async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
-        source, node = self._source, require_job_node(self._source, job)
+        source = self._source
+        node = require_job_node(self._source, job)
         if self._peers.should_forward_to(request, node):
             remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
             return remote.model_copy(update={"node": node, "note": ""})
@@ -147,7 +149,8 @@ class LogsApi:
     # ---- saved tails ----
 
     async def _get_tails(self, request: web.Request) -> web.Response:
-        job, only_previous = require_job(self._source, request), parse_int_param(request, "previous", 0, 1)
+        job = require_job(self._source, request)
+        only_previous = parse_int_param(request, "previous", 0, 1)
         response = await self._collect_tails(request, job.id)
         if only_previous and job.status not in {JobStatus.QUEUED, JobStatus.FAILED, JobStatus.LOST}:
             tails = tuple(tail for tail in response.tails if tail.fence != job.fence or tail.failure is not None)
@@ -156,7 +159,8 @@ class LogsApi:
 
     async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
         """The most complete tail of each attempt that this node or another holder has."""
-        tails, unavailable = await run_in_thread(lambda: self._store.load(job)), []
+        tails = await run_in_thread(lambda: self._store.load(job))
+        unavailable = []
 
         async def query(holder: str) -> None:
             try:
@@ -172,7 +176,8 @@ class LogsApi:
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
 
     async def _store_uploaded_tail(self, request: web.Request) -> web.Response:
-        upload, sender = await parse_request_body(request, LogTailUpload), request[SENDER]
+        upload = await parse_request_body(request, LogTailUpload)
+        sender = request[SENDER]
         state = self._source.state
         if upload.fence > state.seq:
             raise RequestError("this node has not seen that attempt yet; try again", 503)

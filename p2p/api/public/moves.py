@@ -64,7 +64,8 @@ def ai_move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Ha
     """The handlers, by route."""
 
     async def move(task: WorkerTask, request: web.Request) -> web.Response:
-        now, body = time.monotonic(), await parse_request_body(request, schemas.MoveRequest)
+        now = time.monotonic()
+        body = await parse_request_body(request, schemas.MoveRequest)
         champion = await champions.get_loaded_champion(str(body.key)) if may_use_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
@@ -102,7 +103,8 @@ async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
 
     aiohttp can only cancel all handlers or none, and those that change something must run to their end.
     """
-    loop, scope = asyncio.get_running_loop(), asyncio.timeout(None)
+    loop = asyncio.get_running_loop()
+    scope = asyncio.timeout(None)
     timer: asyncio.TimerHandle
 
     def poll() -> None:

@@ -48,10 +48,12 @@ def model_handlers(
     source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders, monotonic: Callable[[], float]
 ) -> Handlers:
     """The handlers, by route."""
-    cache, history = ResultCache(monotonic), NetProvenanceLookup(source, peers, files)
+    cache = ResultCache(monotonic)
+    history = NetProvenanceLookup(source, peers, files)
 
     async def models(request: web.Request) -> web.Response:
-        wanted, found = parse_game_param(request), await all_models()
+        wanted = parse_game_param(request)
+        found = await all_models()
         rows = (row for row in found if wanted in {None, row.game})
         return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
 
@@ -103,7 +105,8 @@ class NetProvenanceLookup:
 
     async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> provenance.GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
-        state, game = self._source.state, row.game
+        state = self._source.state
+        game = row.game
         found = await run_in_thread(lambda: provenance.gate_report_from_state(state, game, row.sha256))
         if found is not None:
             return found
@@ -122,7 +125,8 @@ class NetProvenanceLookup:
 
     async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[provenance.NetAncestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
-        state, registry = self._source.state, self._source.registry
+        state = self._source.state
+        registry = self._source.registry
         chain = await run_in_thread(lambda: provenance.trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []

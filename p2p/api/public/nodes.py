@@ -57,7 +57,8 @@ FIELDS = frozenset(NodeRow.model_fields)
 NAME = "node_id"  # in every row, whatever fields are requested
 SAMPLE_S = 10.0
 USAGE_TTL_S = 1.0
-RECENT_MINUTES_MIN, RECENT_MINUTES_MAX = 5, 60
+RECENT_MINUTES_MIN = 5
+RECENT_MINUTES_MAX = 60
 RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
 DEFAULT_HOURS = 24
 NON_VOTER_ROLES = {NodeTrustOrigin.OWN: "worker", NodeTrustOrigin.RENTED: "rented", NodeTrustOrigin.INVITED: "guest"}
@@ -99,7 +100,8 @@ class NodeRowCache:
 
     def _make_row_builder(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
-        own, silent = source.settings.node.node_id, source.local.silent_nodes
+        own = source.settings.node.node_id
+        silent = source.local.silent_nodes
         inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
         return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, inputs.seen), inputs)
 
@@ -108,13 +110,15 @@ def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: Nod
     """The handler, by route."""
 
     async def nodes(request: web.Request) -> web.Response:
-        query, leader = parse_nodes_query(request), source.state.roles.get(LEADER)
+        query = parse_nodes_query(request)
+        leader = source.state.roles.get(LEADER)
         if leader is not None and peers.should_forward_to(request, leader.node):
             with suppress(RequestError):
                 content = await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S)
                 if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
                     return raw_json_response(content)
-        rows, caller = await table.get_rows(), request.get(SENDER, source.settings.node.node_id)
+        rows = await table.get_rows()
+        caller = request.get(SENDER, source.settings.node.node_id)
 
         def encode() -> str:
             return encode_nodes_response(build_nodes_page(mark_caller_row(rows, caller), query), query.fields)
@@ -148,7 +152,8 @@ def encode_nodes_response(response: NodesResponse, fields: frozenset[str]) -> st
 def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesResponse:
     """A page of the rows, with figures over all of them. Pages are in the order of names, so that none is left out."""
     matching = [row for row in rows if query.cause is None or any(query.cause in {ANY, it.kind} for it in row.causes)]
-    page, next_cursor = matching, None
+    page = matching
+    next_cursor = None
     if query.limit is not None:
         later = sorted((row for row in matching if row.node_id > query.cursor), key=lambda row: row.node_id)
         page = later[: query.limit]
@@ -167,7 +172,8 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
 
 def parse_nodes_query(request: web.Request) -> NodesQuery:
     """The rows and fields that a query selects; RequestError if it is invalid."""
-    cursor, names = get_query_param(request, "cursor") or "", request.query.get("fields")
+    cursor = get_query_param(request, "cursor") or ""
+    names = request.query.get("fields")
     fields = FIELDS
     if names is not None and names != "null":
         fields = frozenset(map(str.strip, names.lower().split(","))) | {NAME}
@@ -189,7 +195,8 @@ class ResourceUsageApi:
         read_samples: Callable[[float], Awaitable[Sequence[ResourceSample]]],
     ) -> None:
         """`read_samples` returns this node's stored samples since a time."""
-        self._source, self._local = source, source.local
+        self._source = source
+        self._local = source.local
         self._peers = peers
         self._read_samples = read_samples
         self._history = UsageHistory()
@@ -231,7 +238,8 @@ class ResourceUsageApi:
         return raw_json_response(content)
 
     async def _fetch_cluster_usage(self, leader: str | None) -> str | bytes:
-        samples, note = self._collect_current_samples(), ""
+        samples = self._collect_current_samples()
+        note = ""
         if not self._local.is_leader:
             note = "The use of other machines is unknown, because no leader is responding."
         if leader is not None:
@@ -249,11 +257,14 @@ class ResourceUsageApi:
         return await run_in_thread(lambda: build().model_dump_json())
 
     async def _get_node_usage(self, request: web.Request) -> web.Response:
-        local, node = self._local, require_member(self._source, request)
+        local = self._local
+        node = require_member(self._source, request)
         hours = parse_int_param(request, "hours", 1, SAMPLES_S // HOUR_S, DEFAULT_HOURS)
-        path, since = f"/nodes/{node}/usage?hours={hours}", local.clock() - hours * HOUR_S
+        path = f"/nodes/{node}/usage?hours={hours}"
+        since = local.clock() - hours * HOUR_S
         if node == local.name:
-            stored, totals = await self._read_samples(since), local.report.resources
+            stored = await self._read_samples(since)
+            totals = local.report.resources
             return await build_response_in_thread(
                 lambda: NodeUsageResponse(**dict(downsample(pack_stored_samples(stored, totals) if totals else ())))
             )

@@ -179,7 +179,8 @@ class HumanPlayApi:
         return {"who": str(path), "row": info.model_dump()}
 
     async def _list_nets(self, key: ConfigKey) -> tuple[ModelRow, ...]:
-        state, registry = self._node.state, self._node.registry
+        state = self._node.state
+        registry = self._node.registry
         return await run_in_thread(lambda: list_model_rows(state, registry, (str(key),)))
 
     async def _list_opponents(self, request: web.Request) -> web.Response:
@@ -217,7 +218,8 @@ class HumanPlayApi:
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _get_game_state(self, request: web.Request) -> web.Response:
-        table, first = request.match_info["id"], parse_from_ply_param(request)
+        table = request.match_info["id"]
+        first = parse_from_ply_param(request)
         response = await self._play.request("state", table=table, first=first)
         return raw_json_response(json_or_raise(response))
 

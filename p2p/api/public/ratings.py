@@ -30,14 +30,16 @@ def elo_and_config_handlers(source: NodeFacade, monotonic: Callable[[], float]) 
     cache = ResultCache(monotonic)
 
     async def elo(request: web.Request) -> web.Response:
-        state, wanted = source.state, parse_game_param(request)
+        state = source.state
+        wanted = parse_game_param(request)
         trained = list_cluster_games(state, source.settings)
         games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
         found = await cache.get_or_compute(f"elo {wanted}", lambda: {it: list_elo_rows(state, it) for it in games})
         return await build_response_in_thread(lambda: EloResponse(games=found))
 
     async def config(_request: web.Request) -> web.Response:
-        settings, provenance = source.settings.model_dump(mode="json"), dict(source.setting_sources)
+        settings = source.settings.model_dump(mode="json")
+        provenance = dict(source.setting_sources)
         return await build_response_in_thread(lambda: ConfigResponse(settings=settings, provenance=provenance))
 
     return {"GET /elo": elo, "GET /config": config}

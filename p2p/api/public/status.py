@@ -50,7 +50,8 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
     async def local_advice(_request: web.Request) -> web.Response:
         nonlocal cached
         await source.board.refresh_if_stale()
-        status, rows = source.board.status, await machines()
+        status = source.board.status
+        rows = await machines()
         if cached is None or cached[0] is not status or cached[1] is not rows:
             cached = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
         return raw_json_response(cached[2])
@@ -64,7 +65,8 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
                 if cached is not None and response.body is cached[2]:
                     return response  # this node leads
-                from_leader, status = Advice.model_validate_json(response.body), source.board.status
+                from_leader = Advice.model_validate_json(response.body)
+                status = source.board.status
                 return json_response(merge_advice(from_leader, build_advice(status), status.node_id))
         return await local_advice(request)
 

@@ -46,7 +46,8 @@ def backup(
 
     from p2p.backup.verify import verify_backup
 
-    source, result = context.get_parameter_source("data_dir"), dict[str, object]()
+    source = context.get_parameter_source("data_dir")
+    result = dict[str, object]()
     if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
         result |= _run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json)
     if verify:

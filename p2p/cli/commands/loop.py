@@ -225,7 +225,8 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable
 
-    node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
+    node = NodeTarget(data_dir=settings.node.data_dir)
+    pause_s = settings.monitoring.refresh_seconds
     try:
         watch_status(
             node,

@@ -78,7 +78,8 @@ def promote(
     from p2p.node import promote_command as command
     from ringrift_core.game.config_key import ConfigKey
 
-    path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
+    path = model or candidate
+    key = ConfigKey.parse(resolve_game(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
     settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else resolve_node_target(url, None).http

@@ -39,7 +39,9 @@ class ExperimentCliSession:
     """One command's use of a node; a node that `is_temporary` ends with the command."""
 
     def __init__(self, node: NodeTarget, *, as_json: bool, is_temporary: bool) -> None:
-        self._node, self._as_json, self._is_temporary = node, as_json, is_temporary
+        self._node = node
+        self._as_json = as_json
+        self._is_temporary = is_temporary
         self.client = ExperimentClient(lambda method, path, body: call_node(node, path, method, body))
 
     def start_experiment(self, request: ExperimentRequest, *, wait: bool) -> None:
@@ -150,7 +152,9 @@ def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from p2p.node.promote_command import load_promote_settings
     from p2p.node.running import run_embedded_node
 
-    settings, ready, stop = load_promote_settings(None, data_dir, daemon=False), Future[None](), Future[None]()
+    settings = load_promote_settings(None, data_dir, daemon=False)
+    ready = Future[None]()
+    stop = Future[None]()
 
     async def run() -> None:
         async with run_embedded_node(settings, duty=EXPERIMENTS if computes else frozenset()):

@@ -68,7 +68,9 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
     from p2p.api.schemas.responses import EventsResponse
     from p2p.cli.views.cluster_tables import format_event
 
-    cursor, outage_s, count = since, 0.0, 0
+    cursor = since
+    outage_s = 0.0
+    count = 0
     while True:
         try:
             content = call_node(node, build_events_path(cursor, types))
@@ -89,7 +91,8 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
         for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, page.events):
             typer.echo(line)
         count += len(page.events)
-        before, cursor = cursor, page.next
+        before = cursor
+        cursor = page.next
         if not page.events or cursor == before:
             if not follow:
                 return count

@@ -123,7 +123,10 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
     """Fetch page by page; a job that has moved continues with the log of its new node."""
     from p2p.api.schemas.responses import JobLogResponse
 
-    path, at, log_node, outage_s = f"/jobs/{validate_job_id(job_id)}/log", 0, "", 0.0
+    path = f"/jobs/{validate_job_id(job_id)}/log"
+    at = 0
+    log_node = ""
+    outage_s = 0.0
     note = ""
     while True:
         try:
@@ -138,9 +141,11 @@ def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) ->
         page = parse_response(JobLogResponse, content)
         if log_node and page.node != log_node:
             typer.echo(f"note: {job_id} is on {page.node} now", err=True)
-            at, log_node = 0, page.node
+            at = 0
+            log_node = page.node
             continue
-        at, log_node = page.next, page.node
+        at = page.next
+        log_node = page.node
         if as_json:
             typer.echo(content)
         else:

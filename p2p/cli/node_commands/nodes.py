@@ -133,9 +133,11 @@ def _print_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
     rows = parse_response(NodesResponse, content).nodes
     try:
         response = parse_response(ClusterUsageResponse, call_node(target, "/usage"))
-        usage, note = response.nodes, response.note
+        usage = response.nodes
+        note = response.note
     except RingriftError as error:
-        usage, note = {}, f"roles, use and jobs are not available: {error}"
+        usage = {}
+        note = f"roles, use and jobs are not available: {error}"
     first, *rest = render_members(rows, usage, list_all=list_all)
     make_console().print(first)
     for more in rest:
@@ -161,7 +163,8 @@ def _send_node_admin_action(
     as_json: bool,
 ) -> None:
     """Send an admin request and print its progress; with `wait`, repeat it until it is done."""
-    path, shown = f"/admin/nodes/{_validate_node_name(node)}/{action}", ""
+    path = f"/admin/nodes/{_validate_node_name(node)}/{action}"
+    shown = ""
     content = call_node(target, path, "POST", dict(body))
     while True:
         progress = parse_json_object(content)

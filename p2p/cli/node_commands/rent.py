@@ -215,7 +215,8 @@ def print_cost_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_jso
     from p2p.rental.providers.api_keys import read_api_keys
     from ringrift_core.config.environment import copy_environment
 
-    settings, api_keys = loaded.settings, read_api_keys(copy_environment())
+    settings = loaded.settings
+    api_keys = read_api_keys(copy_environment())
     forecast = asyncio.run(forecast_at_live_prices(settings.rental, len(settings.games), api_keys, costs))
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
@@ -267,7 +268,8 @@ def create_admin_token(path: Path) -> None:
 
 def destroy_all_via_node(target: NodeTarget) -> "CostReport":
     """Have the node that rents destroy all machines; returns when it has proven that none is left."""
-    costs, shown = fetch_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
+    costs = fetch_costs(target, "/admin/budget", "POST", {"end_all": True})
+    shown = ""
     while not costs.nothing_left:
         text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
         if text != shown:
@@ -289,7 +291,8 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    file, api_keys = open_ledger_file(loaded), read_api_keys(copy_environment())
+    file = open_ledger_file(loaded)
+    api_keys = read_api_keys(copy_environment())
     asyncio.run(destroy_all_machines(file, loaded.settings.rental, api_keys, show))
     typer.echo("no rented machines are left")
     return 0

@@ -54,7 +54,8 @@ def up(
     from p2p.local_cluster.launch_plan import SharedNodeOptions, parse_setting_overrides, plan_nodes
     from ringrift_core.system.resources import usable_cores
 
-    sets, games = parse_setting_overrides(assignments or []), parse_game_options(game, None, None)
+    sets = parse_setting_overrides(assignments or [])
+    games = parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
     if port is not None:
         overrides["node.port"] = port
@@ -183,7 +184,8 @@ def build_cluster_spec(
     from ringrift_core.config.environment import copy_environment
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 
-    settings, folder = loaded.settings, plans[0].folder.parent
+    settings = loaded.settings
+    folder = plans[0].folder.parent
     tls = plans[0].tls
     missing = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
     return LocalClusterSpec(
@@ -257,7 +259,8 @@ def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapp
     from managers.report.learning.champion_eta import format_short_duration
     from managers.report.learning.champion_strength import describe_champions
 
-    wall, cpu = format_short_duration(result.seconds), format_short_duration(cpu_s)
+    wall = format_short_duration(result.seconds)
+    cpu = format_short_duration(cpu_s)
     lines = [f"took {wall}, and {cpu} of CPU time across all processes"]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]

@@ -45,6 +45,7 @@ def escape_json_for_html(route: str, content: bytes) -> bytes:
 
 def _to_data_url(name: str, file: StaticFile) -> str:
     """A file as a URL; modules import each other by their names below the folder."""
-    folder, source = posixpath.dirname(name), file.plain.decode()
+    folder = posixpath.dirname(name)
+    source = file.plain.decode()
     text = IMPORT.sub(lambda found: found[1] + posixpath.normpath(posixpath.join(folder, found[2])), source)
     return f"data:{file.content_type};base64,{base64.b64encode(text.encode()).decode()}"

@@ -117,7 +117,8 @@ async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, Node
 def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
     with lock_and_plan_recovery(folder.root) as found:
-        state, settings = found.state, resolve_settings(apply_stored_node_id(settings, found.node), found.state)
+        state = found.state
+        settings = resolve_settings(apply_stored_node_id(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
     inputs = StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
     return state, build_node_status(inputs)

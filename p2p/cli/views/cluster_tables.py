@@ -97,7 +97,8 @@ def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsag
     headings = ("machines", "up", "hardware", "cores each", "GPUs each", "games per hour", *USAGE_HEADINGS)
     table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
     for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
-        alive, games = sum(it.alive for it in group), f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
+        alive = sum(it.alive for it in group)
+        games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
         table.add_row(len(group), alive, hardware or UNKNOWN, cores, gpus, games, *_format_mean_usage(group, usage))
     return table
 
@@ -180,7 +181,8 @@ def models_table(models: Iterable[ModelRow]) -> TerminalTable:
     for model in models:
         elo = None if model.elo is None else format_elo(model.elo, None, model.elo_bound, model.elo_scale)
         result = format_bundled_result(model.vs_bundled)
-        digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
+        digest = model.sha256[:DIGEST_CHARS]
+        size = f"{model.size_bytes / MIB:.1f}"
         made = _to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
         table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, made, size, model.name)
     return table

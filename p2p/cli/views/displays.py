@@ -90,7 +90,8 @@ class PlainTextDisplay(Generic[StatusT]):
         """Print the lines of the summary that have changed."""
         if shown.uptime_s - self._summarized_at >= self._renderer.summary_s:
             self._summarized_at = shown.uptime_s
-            previous, self._summary = self._summary, self._renderer.summary(shown)
+            previous = self._summary
+            self._summary = self._renderer.summary(shown)
             for line in (line for key, line in self._summary.items() if key not in previous):
                 self.show_message(line)
 
@@ -170,7 +171,8 @@ def choose_display(
     plain: bool,
 ) -> LiveDisplay[StatusT] | PlainTextDisplay[StatusT] | JsonLinesDisplay[StatusT]:
     """Choose the display: the one for `json` if it is given, a live one in a terminal, else plain lines."""
-    writer, console = stack.enter_context(BackgroundWriter()), Console()
+    writer = stack.enter_context(BackgroundWriter())
+    console = Console()
     if json is not None:
         return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
     if plain or not console.is_terminal:

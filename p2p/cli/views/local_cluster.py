@@ -83,7 +83,8 @@ def summarize_cluster(view: LocalClusterSnapshot) -> dict[Hashable, str]:
     lines = [view.kernels] if view.kernels else []
     if view.is_starting:
         return {line: line for line in (STARTING, *lines)}
-    leader, responding = view.leader_status, sum(node.status is not None for node in view.nodes)
+    leader = view.leader_status
+    responding = sum(node.status is not None for node in view.nodes)
     lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {describe_leader(view)}")
     lines += [f"{node.plan.name}: {_liveness_label(node)}" for node in view.nodes if not node.is_healthy]
     if view.goal and leader is not None and leader.champions:
@@ -142,7 +143,8 @@ def _render_nodes_table(view: LocalClusterSnapshot) -> TerminalTable:
 
 
 def _format_node_cells(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> tuple[str, ...]:
-    status, rate = node.status, view.games_per_h(node)
+    status = node.status
+    rate = view.games_per_h(node)
     nets = [short_digest(sha256) for game in view.games if (sha256 := installed_champion(node, game)) is not None]
     return (
         node.plan.name,
@@ -205,7 +207,8 @@ class ClusterJsonLinesDisplay(JsonLinesDisplay[LocalClusterSnapshot]):
         line = build_cluster_json_line(view, self._wall())
         state = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
         if state != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
-            self._shown, self._shown_at = state, view.uptime_s
+            self._shown = state
+            self._shown_at = view.uptime_s
             self._print_record(line)
 
 

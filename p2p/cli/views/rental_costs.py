@@ -60,7 +60,8 @@ def format_cost_summary(costs: CostReport) -> list[str]:
 
 def format_forecast(forecast: "CostForecast") -> list[str]:
     """The expected machines, cost, duration and load."""
-    owner, notes = forecast.owner, [f"note:      {one_line(note)}" for note in forecast.notes]
+    owner = forecast.owner
+    notes = [f"note:      {one_line(note)}" for note in forecast.notes]
     if not forecast.machines:
         return ["machines:  none will be rented now", *notes]
     duration = "nothing is rented until rental.budget_dollars is set"

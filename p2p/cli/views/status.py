@@ -74,7 +74,8 @@ def summarize_game_configs(status: NodeStatus) -> dict[Hashable, str]:
 
 
 def _summary_dedup_key(game: GameStatus) -> Hashable:
-    step, champion = game.step, game.champion
+    step = game.step
+    champion = game.champion
     progress = game.training if step is None else (step.number, step.job, int(PROGRESS_LINES * (step.share or 0)))
     return game.game, champion and champion.sha256, game.nets, progress
 
@@ -115,7 +116,8 @@ def render_header(status: NodeStatus) -> Text:
 def render_advice(status: NodeStatus) -> Iterator[Text]:
     """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
     found = build_advice(status)
-    headline, others = found.headline, [it for it in found.advice if it.id != found.headline.id]
+    headline = found.headline
+    others = [it for it in found.advice if it.id != found.headline.id]
     if status.running:
         yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
     for it in others[:ADVICE_SHOWN_MAX]:

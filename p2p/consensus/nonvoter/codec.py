@@ -18,7 +18,9 @@ RESPONSE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest response that a 
 STATE_BYTES_MAX = SNAPSHOT_BYTES_MAX
 RECORDS_MAX = 100_000  # in a response: the smallest record has some bytes
 VERSION_MAX = (1 << 62) - 1
-RECORDS, SNAPSHOT, COMPRESSED = 1, 2, 3
+RECORDS = 1
+SNAPSHOT = 2
+COMPRESSED = 3
 
 
 @dataclass(frozen=True, slots=True)

@@ -204,7 +204,9 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
 
     async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
         """Send a command to each voter until one accepts it; BusyError if all are busy, else StorageError."""
-        loop, voters, turn = asyncio.get_running_loop(), self.voters, self._contact.turn
+        loop = asyncio.get_running_loop()
+        voters = self.voters
+        turn = self._contact.turn
         if not voters:
             raise StorageError("no voter is known")
         failures: list[str] = []
@@ -280,22 +282,27 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
 
     async def _replicate_loop(self) -> None:
         """Follow one voter until it fails, then the next; runs until cancelled."""
-        loop, timing = asyncio.get_running_loop(), self._timing
-        pause_s, failed = timing.pause_min_s, 0
+        loop = asyncio.get_running_loop()
+        timing = self._timing
+        pause_s = timing.pause_min_s
+        failed = 0
         while True:
             voters = self.voters
             if failed >= max(1, len(voters)):
                 await asyncio.sleep(pause_s * (0.5 + self._random()))
-                pause_s, failed = backoff_s(pause_s, 1, timing.pause_max_s), 0
+                pause_s = backoff_s(pause_s, 1, timing.pause_max_s)
+                failed = 0
                 continue
             if not voters:
                 failed = 1
                 continue
-            voter, polled_s = voters[self._contact.turn % len(voters)], loop.time()
+            voter = voters[self._contact.turn % len(voters)]
+            polled_s = loop.time()
             if self._should_avoid_polling_leader(voter):
                 self._contact.turn += 1
             elif await self._poll_voter(voter):
-                pause_s, failed = timing.pause_min_s, 0
+                pause_s = timing.pause_min_s
+                failed = 0
                 await self._wait_for_next_poll(polled_s)
             else:
                 self._contact.turn += 1
@@ -312,7 +319,8 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
 
     async def _wait_for_next_poll(self, polled_s: float) -> None:
         """Wait before the next request: longer in a large cluster, unless a command of this node is not applied yet."""
-        timing, time = self._timing, asyncio.get_running_loop().time
+        timing = self._timing
+        time = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, polled_s + timing.interval_min_s - time()))
         due_s = polled_s + min(timing.interval_max_s, len(self._state.members) / timing.polls_per_s)
         if time() < due_s and self._version >= self._awaited:
@@ -384,7 +392,8 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         if chunk.version < self._version and not (self._needs_resync or self._must_roll_back()):
             raise ValueError(f"its state is at version {chunk.version}, older than this node's version {self._version}")
         content = bytearray()
-        version, total = chunk.version, chunk.total
+        version = chunk.version
+        total = chunk.total
         while True:
             if (chunk.version, chunk.total, chunk.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
                 raise ValueError("it sent snapshot parts that do not fit together")
@@ -403,7 +412,8 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         state = await asyncio.to_thread(self._machine.load, bytes(content))
         if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
             raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
-        is_resync, self._needs_resync = self._needs_resync, False
+        is_resync = self._needs_resync
+        self._needs_resync = False
         if version < self._version and not is_resync:
             logger.error(
                 "rolled back from version %d to %d: no voter with a newer state has responded for a long time",
@@ -418,13 +428,16 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
 
     async def _save_copy_loop(self, path: Path) -> None:
         """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""
-        problem, size = "", 0
+        problem = ""
+        size = 0
         while True:
-            version, state = self._version, self._state
+            version = self._version
+            state = self._state
             if version != self._copied:
                 try:
                     size = await asyncio.to_thread(self._write_state_copy, path, version, state)
-                    self._copied, problem = version, ""
+                    self._copied = version
+                    problem = ""
                 except StorageError as error:
                     if not problem:
                         logger.warning("cannot save a copy of the state on this node: %s", error)

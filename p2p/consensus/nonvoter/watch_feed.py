@@ -110,7 +110,8 @@ class WatchFeed(Generic[S]):
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
         if (here := self._replica.version if version is None else version) != self._last_version:
             self._records.clear()
-            self._bytes, self._last_version = 0, here
+            self._bytes = 0
+            self._last_version = here
 
     def _append_record(self, version: int, payload: bytes) -> None:
         self._clear_records_on_gap(version - 1)
@@ -146,7 +147,8 @@ class WatchFeed(Generic[S]):
                 version = next(reversed(self._snapshots))
                 if self._oldest_retained_version <= version + 1 and version <= self._replica.version:
                     return version, self._snapshots[version]
-            version, state = self._replica.version, self._replica.state
+            version = self._replica.version
+            state = self._replica.state
             content = await asyncio.to_thread(self._serialize, state)
             self._snapshots[version] = content
             while len(self._snapshots) > SNAPSHOTS_MAX:

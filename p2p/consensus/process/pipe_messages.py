@@ -242,7 +242,8 @@ class SnapshotAssembler:
         if not part.last:
             return None
         whole = b"".join(self._parts)
-        self._parts, self._size = [], 0
+        self._parts = []
+        self._size = 0
         return whole
 
 
@@ -281,11 +282,14 @@ def split_snapshot(make: Callable[[int, bytes, bool], P], version: int, snapshot
 def split_committed(applied: PayloadsCommitted) -> Iterator[PayloadsCommitted]:
     """Split applied payloads into messages that fit a frame."""
     payloads: list[bytes] = []
-    version, size = applied.version, 0
+    version = applied.version
+    size = 0
     for payload in applied.bodies:
         if payloads and size + len(payload) > PAYLOADS_BYTES_MAX:
             yield PayloadsCommitted(version, tuple(payloads))
-            version, payloads, size = version + len(payloads), [], 0
+            version = version + len(payloads)
+            payloads = []
+            size = 0
         payloads.append(payload)
         size += len(payload)
     if payloads:

@@ -219,7 +219,8 @@ class VoterConnections:
 
     def set_peers(self, peers: Iterable[RaftPeer]) -> None:
         """Replace the known peers; close connections to removed peers and those under a key that has changed."""
-        before, self._peers = self._peers, {it.node: it for it in peers if it.node != self.node}
+        before = self._peers
+        self._peers = {it.node: it for it in peers if it.node != self.node}
         for node, link in list(self._live.items()):
             if self.get_public_key(node) != before[node].public_key:
                 link.abort("it is no longer a voter, or its key has changed")
@@ -257,7 +258,8 @@ class VoterConnections:
 
     def create_channel(self, dialled: str | None) -> secure_channel.SecureChannel:
         """Create the secure channel of a new connection."""
-        me, oldest = self._me, self._oldest_version
+        me = self._me
+        oldest = self._oldest_version
         return secure_channel.SecureChannel(me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=oldest)
 
     def admit_handshake(self, link: VoterConnection) -> bool:
@@ -352,7 +354,8 @@ class VoterConnections:
         while True:
             await asyncio.sleep(CHECK_S)
             now = self.now()
-            stalled, checked_s = now - checked_s > STALL_S, now
+            stalled = now - checked_s > STALL_S
+            checked_s = now
             for link in list(self._live.values()):
                 if stalled:  # this process was stopped, so the silence says nothing about the peer
                     link.received_s = now

@@ -55,7 +55,8 @@ class HeartbeatPacer:
             if follower is not waited_longest or now - max(it.sent_at for it in group) < self._idle_s:
                 return None
             found = IdleHeartbeat(message.term, message.commit_index, message.previous_index, message.previous_term)
-        follower.latest, follower.sent_at = message, now
+        follower.latest = message
+        follower.sent_at = now
         if follower.unacked_since is None:
             follower.unacked_since = now
         return found

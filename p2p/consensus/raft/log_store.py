@@ -181,7 +181,8 @@ class RaftStore:
             return
         self._removed.clear()
         self._durable_entries = len(self._entries)
-        self._durable_meta, self._commit_due = self._meta, False
+        self._durable_meta = self._meta
+        self._commit_due = False
 
     def _rewrite_whole_store(self) -> None:
         """Write everything as one snapshot of the log.
@@ -325,7 +326,8 @@ def _split_into_frames(content: bytes) -> Iterator[list[bytes]]:
         record = bytes([bits]) + content[start : start + step]
         if len(record) + LENGTH.size > free_bytes:
             yield group
-            group, free_bytes = [], FRAME_BYTES_MAX
+            group = []
+            free_bytes = FRAME_BYTES_MAX
         group.append(record)
         free_bytes -= len(record) + LENGTH.size
     yield group

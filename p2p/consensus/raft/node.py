@@ -212,7 +212,8 @@ class RaftNode:
         self._tick_syncobj()
         if len(self._core.voters) == 1 and self._core.role is RaftRole.LEADER:
             self._tick_syncobj()  # a single voter needs no responses: commit at once; `sync` below makes it durable
-        self._changing, self._forwarded = False, 0
+        self._changing = False
+        self._forwarded = 0
         self._emit_committed()
         self._emit_status()
         self._store.sync()
@@ -313,7 +314,8 @@ class RaftNode:
                 if peer not in core.voters or term != core.term:
                     return False
                 if self._granted_term != term:
-                    self._granted, self._granted_term = set(), term
+                    self._granted = set()
+                    self._granted_term = term
                 again = peer in self._granted
                 self._granted.add(peer)
                 return not again
@@ -351,7 +353,8 @@ class RaftNode:
             return
         core = self._core
         if self._can_vote_for(peer, LogEnd(request.last_term, request.last_index)):
-            leads, term = core.role is RaftRole.LEADER, self._vote_hold.min_safe_term(core.term)
+            leads = core.role is RaftRole.LEADER
+            term = self._vote_hold.min_safe_term(core.term)
             now = pysyncobj_patch.now()
             self._send(peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=now))
 
@@ -362,7 +365,8 @@ class RaftNode:
 
     def _tick_election(self) -> None:
         """Start a pre-vote after too long without a leader; campaign once a majority would vote for this node."""
-        core, now = self._core, pysyncobj_patch.now()
+        core = self._core
+        now = pysyncobj_patch.now()
         if core.role is RaftRole.LEADER:
             self._vote_hold.release()
         if core.role is RaftRole.LEADER or self._store.must_not_vote or self._node not in core.voters:
@@ -503,9 +507,11 @@ class RaftNode:
             for payload in decode_payloads(command)
         ]
         replay: list[RaftEffect] = [effects.SnapshotInstalled(base.version, base.content, self._store.must_not_vote)]
-        first, wanted = base.version + 1, self._snapshots.awaited_version
+        first = base.version + 1
+        wanted = self._snapshots.awaited_version
         if wanted is not None:
-            before, payloads = payloads[: wanted - base.version], payloads[wanted - base.version :]
+            before = payloads[: wanted - base.version]
+            payloads = payloads[wanted - base.version :]
             replay += [effects.PayloadsCommitted(first, tuple(before))] if before else []
             replay.append(effects.SnapshotRequested(wanted))
             first = wanted + 1
@@ -513,7 +519,8 @@ class RaftNode:
 
     def _explain_no_leader(self) -> str:
         core = self._core
-        missing, voters = core.disconnected_voters, core.voters
+        missing = core.disconnected_voters
+        voters = core.voters
         if self._store.has_no_snapshot:
             return "this node has not received the cluster's state from the other voters yet"
         if len(voters) - len(missing) <= len(voters) / 2:

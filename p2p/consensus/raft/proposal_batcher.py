@@ -66,7 +66,8 @@ class ProposalBatcher:
             size = len(proposal.payload) + OVERHEAD_BYTES
             if size > free_bytes:
                 submit(encode_payloads([it.payload for it in group]), self._make_outcome_callback(group))
-                group, free_bytes = [], ENTRY_CAPACITY_BYTES
+                group = []
+                free_bytes = ENTRY_CAPACITY_BYTES
             group.append(proposal)
             free_bytes -= size
         if group:
@@ -87,7 +88,8 @@ class ProposalBatcher:
                 return
             reason, maybe = REASONS.get(error, UNKNOWN)
             if error == FAIL_REASON.MISSING_LEADER:
-                reason, maybe = self._no_leader(), False
+                reason = self._no_leader()
+                maybe = False
             for proposal in group:
                 self._on_failed(ProposalFailed(proposal.number, reason, maybe=maybe))
 

@@ -70,7 +70,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def set_timeouts(self, timing: RaftTiming) -> None:
         """Change the timeouts, which PySyncObj reads at each use."""
-        self.conf.raftMinTimeout, self.conf.raftMaxTimeout = timing.timeout_min_s, timing.timeout_max_s
+        self.conf.raftMinTimeout = timing.timeout_min_s
+        self.conf.raftMaxTimeout = timing.timeout_max_s
         self.conf.leaderFallbackTimeout = timing.fallback_s
 
     @property
@@ -142,12 +143,16 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         PySyncObj would remove and add again every entry that a leader repeats.
         """
         first = self._store[0][1]
-        index, term, new = message.previous_index, message.previous_term, message.entries
+        index = message.previous_index
+        term = message.previous_term
+        new = message.entries
         known = 0
         for _, at, of in new:
             if not (first <= at < first + len(self._store) and self._store[at - first][2] == of):
                 break
-            index, term, known = at, of, known + 1
+            index = at
+            term = of
+            known = known + 1
         return AppendEntries(message.term, message.commit_index, index, term, new[known:])
 
     def conflicts_with_committed(self, message: AppendEntries) -> bool:

@@ -44,7 +44,9 @@ def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) ->
             content, offset, last = fields["serialized"]
             return messages.InstallSnapshot(fields["term"], offset, last, content)
         case {"type": "append_entries", "entries": _}:
-            index, before, entries = fields["prevLogIdx"], fields["prevLogTerm"], tuple(fields["entries"])
+            index = fields["prevLogIdx"]
+            before = fields["prevLogTerm"]
+            entries = tuple(fields["entries"])
             return messages.AppendEntries(fields["term"], fields["commit_index"], index, before, entries)
         case {"type": "next_node_idx"}:
             return messages.AppendResponse(term, next_index, fields["reset"], fields["success"])

@@ -44,16 +44,19 @@ def snapshot_from_list(values: object) -> RaftSnapshot:
     format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
-    first, second = log_codec.parse_entry(before), log_codec.parse_entry(last)
+    first = log_codec.parse_entry(before)
+    second = log_codec.parse_entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
-    number, state = log_codec.expect_uint(version), log_codec.expect_bytes(content, STATE_BYTES_MAX)
+    number = log_codec.expect_uint(version)
+    state = log_codec.expect_bytes(content, STATE_BYTES_MAX)
     return RaftSnapshot(number, state, first, second, log_codec.expect_node_ids(voters))
 
 
 def decode_snapshot(content: bytes) -> RaftSnapshot:
     """Decode the result of `encode`; ValueError when any bit of it is wrong."""
-    digest, rest = content[:DIGEST_BYTES], content[DIGEST_BYTES:]
+    digest = content[:DIGEST_BYTES]
+    rest = content[DIGEST_BYTES:]
     if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
         raise ValueError("the dump is damaged")
     return snapshot_from_list(log_codec.unpack_msgpack(rest))

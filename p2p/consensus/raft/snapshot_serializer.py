@@ -64,7 +64,8 @@ class SnapshotSerializer:
                 f"a snapshot of {len(content)} bytes is too large; the maximum is {STATE_BYTES_MAX}"
             )
         if version == self.awaited_version:
-            self._content, self._failed = content, content is None
+            self._content = content
+            self._failed = content is None
 
     def reset_transfer(self, peer: str) -> None:
         """Forget what was sent to a peer, so that the next transfer starts from the beginning."""
@@ -79,9 +80,11 @@ class SnapshotSerializer:
         """
         if self._requested is None:
             return SERIALIZER_STATE.NOT_SERIALIZING, None
-        requested, content = self._requested, self._content
+        requested = self._requested
+        content = self._content
         if self._failed:
-            self._requested, self._failed = None, False
+            self._requested = None
+            self._failed = False
             return SERIALIZER_STATE.FAILED, None
         if content is None:
             return SERIALIZER_STATE.SERIALIZING, requested.before[1]
@@ -137,7 +140,8 @@ class SnapshotSerializer:
         self._received += content
         if not last:
             return False
-        base, self._received = decode_snapshot(bytes(self._received)), None
+        base = decode_snapshot(bytes(self._received))
+        self._received = None
         if not self._store.must_not_vote and self._is_covered_by_log(base):
             return False
         if self._store.has_no_snapshot:

@@ -70,7 +70,8 @@ def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmarkResult:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
     if not cuda_devices.gpu_count():
         return NetBenchmarkResult(trouble=explain_missing_gpu())
-    key, device = ConfigKey.parse(spec.game), choose_device("cuda")
+    key = ConfigKey.parse(spec.game)
+    device = choose_device("cuda")
     try:
         net = load_checkpoint(spec.net, key).net
         evaluator = make_evaluator(net, device)
@@ -139,7 +140,8 @@ def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, preci
 
 def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
     """Samples per second of training steps on batches that lie on the GPU, by precision."""
-    key, store = ConfigKey.parse(spec.game), ShardReader((spec.shards,))
+    key = ConfigKey.parse(spec.game)
+    store = ShardReader((spec.shards,))
     stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
     with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as made:
         ready = list(itertools.islice(made, READY))

@@ -129,7 +129,8 @@ class GpuBenchmark:
         return self._build_report(tuple(gpus))
 
     async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
-        plan, end = self._plan, time.monotonic() + self._plan.total_s
+        plan = self._plan
+        end = time.monotonic() + self._plan.total_s
         self._announce(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
         try:
             sha256 = await self._generate_games_and_net(jobs, nets)
@@ -193,7 +194,8 @@ class GpuBenchmark:
             batch=self._batch_size,
             only_make=only_make,
         )
-        content, folder = spec.model_dump_json().encode(), self._folder.job(name)
+        content = spec.model_dump_json().encode()
+        folder = self._folder.job(name)
         return LaunchRequest(name, 1, "net", content, folder, gpu=None if gpu is None else cuda_device_id(gpu))
 
     async def _benchmark_net_alone(
@@ -274,7 +276,8 @@ class GpuBenchmark:
 
     async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
         """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
-        plan, nets = self._plan, (self._folder.net(sha256), self._random_net_path)
+        plan = self._plan
+        nets = (self._folder.net(sha256), self._random_net_path)
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
         self._announce("3 of 5: measuring selfplay")
         await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)

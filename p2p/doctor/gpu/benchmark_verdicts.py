@@ -96,7 +96,8 @@ def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Cond
 
 def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
     """The cause for a GPU that waits for selfplay."""
-    work, possible = gpu.selfplay, max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
+    work = gpu.selfplay
+    possible = max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
     wanted = possible if found.slots is None else min(found.slots, possible)
     jobs = format_job_count(work.jobs)
     if work.jobs < wanted and work.limit != "load":
@@ -133,7 +134,8 @@ def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Co
 
 def assess_training_gpu_use(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
     """Whether training keeps the GPU busy."""
-    work, bare = gpu.training, gpu.net.best_samples_per_s
+    work = gpu.training
+    bare = gpu.net.best_samples_per_s
     if work.trouble:
         return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
     busy = estimate_utilization(work, bare)
@@ -170,7 +172,8 @@ def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
 
 
 def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharingResult) -> Condition:
-    share, busy = sharing.training_share, sharing.training.busy_share
+    share = sharing.training_share
+    busy = sharing.training.busy_share
     if sharing.selfplay.trouble:
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
     if share is None:

@@ -29,7 +29,8 @@ class BenchmarkJobRunner:
     def __init__(self, host: JobNodeContext, launcher: Launcher, gpus: Callable[[], tuple[Gpu, ...]]) -> None:
         """`gpus()` returns the GPUs to use, as last probed."""
         self.gpus = gpus
-        self._host, self._launcher = host, launcher
+        self._host = host
+        self._launcher = launcher
         self._host_bytes = usable_memory().total_bytes
         self._grants = GpuAllocator.of(host.live_settings, gpus, lambda: self._host_bytes)
         self._pool = SelfplayGpuPool(self._grants, launcher, lambda: 0.0)

@@ -38,7 +38,9 @@ class JobMonitor:
                 self.grants.check_device_report(self.child.name, report)
             match report:
                 case {"standby": 1}:
-                    self.device, self.reports, self._last_uuid = "", [], ""
+                    self.device = ""
+                    self.reports = []
+                    self._last_uuid = ""
                 case {"event": "device", "device": device}:
                     self.device = str(device)
                 case {"event": "net"}:
@@ -75,7 +77,8 @@ class JobMonitor:
         within = [it for it in self.reports if since <= it[0] <= until]
         if len(within) < 2:
             return dict.fromkeys(COUNTS[self.kind], 0.0)
-        (began, first), (ended, last) = within[0], within[-1]
+        began, first = within[0]
+        ended, last = within[-1]
         return {
             name: (read_report_counter(last, name) - read_report_counter(first, name)) / (ended - began)
             for name in COUNTS[self.kind]

@@ -34,11 +34,14 @@ class WorkloadMeter:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
         meter = CpuUtilizationMeter()
         meter.busy_percent()
-        since, before_s = time.monotonic(), {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
+        since = time.monotonic()
+        before_s = {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
         await self.jobs.wait_until_jobs_satisfy(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
-        until, machine_busy = time.monotonic(), round(meter.busy_percent() / 100, 3)
-        is_selfplay, work = kind == "selfplay", {}
+        until = time.monotonic()
+        machine_busy = round(meter.busy_percent() / 100, 3)
+        is_selfplay = kind == "selfplay"
+        work = {}
         for gpu in self.jobs.gpus():
             monitors = [it for it in before_s if it.gpu_uuid == gpu.uuid]
             rates = [it.progress_rates(since, until) for it in monitors]
@@ -61,8 +64,11 @@ class WorkloadMeter:
 
         Larger batches take memory too, so the count starts over while a job is still adding games.
         """
-        jobs, deadline = self.jobs, time.monotonic() + self.limit_s
-        since, done, skipped = time.monotonic(), 0, 0
+        jobs = self.jobs
+        deadline = time.monotonic() + self.limit_s
+        since = time.monotonic()
+        done = 0
+        skipped = 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in jobs.gpus()}
         while done < changes and jobs.jobs_on_gpu("selfplay") and await jobs.switch_selfplay_nets(nets, deadline):
             done += 1

@@ -36,7 +36,8 @@ class AuditDispatcher:
     """Drives the schedule. A new leader starts with an empty one, and finds the same faults again."""
 
     def __init__(self, files: FileExchangeContext, auditor: Auditor) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._auditor = auditor
         self._schedule = AuditSchedule(np.random.default_rng())
         self._verified_at = 0.0  # the start of the latest audit that checked games
@@ -48,7 +49,8 @@ class AuditDispatcher:
     def conditions(self) -> Iterator[Condition]:
         """A condition if the audits of any guest are overdue."""
         if not self._duty.is_unhealthy and (overdue := self._schedule.overdue_guests(self._scheduled_at)):
-            guest, others = min(overdue), f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
+            guest = min(overdue)
+            others = f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
             remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
             text = f"the games of {guest}{others} are used without being verified"
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=guest)
@@ -64,7 +66,8 @@ class AuditDispatcher:
     def start_due_audits(self, tasks: asyncio.TaskGroup) -> None:
         """Start the audits that are due, as tasks of a group."""
         self._scheduled_at = self._node.clock()
-        alive, audited = frozenset[str](), set[str]()
+        alive = frozenset[str]()
+        audited = set[str]()
         if self._node.is_leader:
             alive = self._files.live_nodes().nodes
             audited = set(filter(self._files.policy.may_report_game_count, alive))
@@ -80,7 +83,8 @@ class AuditDispatcher:
             await every(PASS_S, run_pass, timeout_s=CALL_S, beat=beat)
 
     async def _run_and_record_audit(self, audit: AuditAssignment) -> None:
-        guest, result = audit.request.guest, AuditResult(error="its audit was interrupted")
+        guest = audit.request.guest
+        result = AuditResult(error="its audit was interrupted")
         try:
             result = await self._request_audit(audit)
         finally:

@@ -37,7 +37,8 @@ class Auditor:
     """Carries out one audit at a time."""
 
     def __init__(self, files: FileExchangeContext, shards: GuestShardSource) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._shards = shards
         self._lock = asyncio.Lock()
 
@@ -63,7 +64,9 @@ class Auditor:
         listed = await self._shards.fetch_shard_listing(request.guest, f"/cluster/shards?after={int(request.after)}")
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
-        compared, error, deadline = AuditCounts(), "", monotonic() + request.time_limit_s
+        compared = AuditCounts()
+        error = ""
+        deadline = monotonic() + request.time_limit_s
         read_games = auditable = 0
         for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
             if games <= 0 or monotonic() >= deadline or CheatingTest().find_violation(compared):
@@ -74,8 +77,10 @@ class Auditor:
                 result = AuditResult(error=str(failure))
             if result.invalid:
                 return result
-            compared, error = compared + result.compared, result.error or error
-            read_games, auditable = read_games + result.games, auditable + result.auditable
+            compared = compared + result.compared
+            error = result.error or error
+            read_games = read_games + result.games
+            auditable = auditable + result.auditable
             games -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 

@@ -122,7 +122,8 @@ class GuestGameBlocklist:
         """Use the games of withdrawn guests again once a person has restored them."""
         if self._node.state.is_guest(self._node.name):  # its decision would never reach the others
             return
-        now, members = self._node.clock(), self._node.state.members
+        now = self._node.clock()
+        members = self._node.state.members
         for guest in self.withdrawn_member_reasons:
             if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
                 self.set_withdrawal(guest, "")

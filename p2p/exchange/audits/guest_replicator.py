@@ -42,7 +42,8 @@ class GuestReplicator:
 
     def __init__(self, files: FileExchangeContext, counter: GameCountReporter) -> None:
         self._counter = counter
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._copied_to: dict[str, str] = {}  # a guest, by digest
         self._failures: dict[tuple[str, str], int] = {}  # by digest and guest
         self._archived: set[str] = set()
@@ -50,7 +51,8 @@ class GuestReplicator:
         self._is_handing_over = False  # somebody waits for the copies
         self._is_archive_full = False
         self.wake = asyncio.Event()
-        period_s, pass_s = self._node.settings.exchange.interval_seconds, (2 * OFFERS_MAX + 1) * OFFER_S
+        period_s = self._node.settings.exchange.interval_seconds
+        pass_s = (2 * OFFERS_MAX + 1) * OFFER_S
         self._duty = self._node.duties.register(
             GUEST_REPLICATION,
             DEADLINE_S + period_s,
@@ -61,7 +63,8 @@ class GuestReplicator:
 
     async def flush_before_leaving(self) -> list[FileRef]:
         """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
-        alive, refs = self._files.live_nodes(), await self._own_shards_in_window()
+        alive = self._files.live_nodes()
+        refs = await self._own_shards_in_window()
         self._is_handing_over = True
         self.wake.set()
         self._files.table.mark_replicated(ref.stem for ref in refs)
@@ -70,20 +73,24 @@ class GuestReplicator:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
             waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
-        learner, no_games = self._node.state.learner, SelfplayCount()
+        learner = self._node.state.learner
+        no_games = SelfplayCount()
         return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, no_games).newest_at]
 
     async def replicate(self) -> None:
         """Make the offers that are due."""
-        is_leaving, self._is_handing_over = self._is_handing_over, False
+        is_leaving = self._is_handing_over
+        self._is_handing_over = False
         if not self._files.policy.may_report_game_count(self._node.name):
             return
-        alive, refs = self._files.live_nodes(), await self._own_shards_in_window()
+        alive = self._files.live_nodes()
+        refs = await self._own_shards_in_window()
         digests = {ref.sha256 for ref in refs}
         self._archived &= digests
         self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
         self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
-        peer, unarchived = _find_replica_peer(alive), [ref for ref in refs if ref.sha256 not in self._archived]
+        peer = _find_replica_peer(alive)
+        unarchived = [ref for ref in refs if ref.sha256 not in self._archived]
         if peer is not None and self._node.clock() >= self._retry_at:
             await self._copy_to_peer(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
         if peer is None or not refs or refs[0].sha256 in self._copied_to:

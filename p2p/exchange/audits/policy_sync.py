@@ -43,7 +43,9 @@ class AuditPolicySync:
     """The policy as one node knows it; until it has heard from a leader, that of its own settings."""
 
     def __init__(self, node: LocalNode, calls: SignedClient, withdrawn: GuestGameBlocklist) -> None:
-        self._node, self._calls, self._withdrawn = node, calls, withdrawn
+        self._node = node
+        self._calls = calls
+        self._withdrawn = withdrawn
         self._leader_choice: NodeTrustOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
         self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
@@ -126,7 +128,8 @@ class AuditPolicySync:
 
     async def _find_outdated_members(self) -> None:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
-        absent, now = {self._node.name, *self._node.silent_nodes}, self._node.clock()
+        absent = {self._node.name, *self._node.silent_nodes}
+        now = self._node.clock()
         present = (it for it in self._node.state.members.values() if it.node not in absent)
         trainers = [it for it in present if not self._trust_policy.refusal_reason(it.origin, "training")]
         sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []

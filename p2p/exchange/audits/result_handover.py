@@ -19,8 +19,10 @@ class GuestResultHandover:
     """Reads the manifests of only the few guests that have just made a result or a net."""
 
     def __init__(self, files: FileExchangeContext, guest_shards: GuestShardSource, replicator: GuestReplicator) -> None:
-        self._guest_shards, self._replicator = guest_shards, replicator
-        self._files, self._node = files, files.node
+        self._guest_shards = guest_shards
+        self._replicator = replicator
+        self._files = files
+        self._node = files.node
 
     async def find_uncopied_results(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
         """The matches and gauntlets of audited guests that this node lacks, if it leads."""
@@ -43,7 +45,8 @@ class GuestResultHandover:
                 shards = await self._guest_shards.fetch_shard_listing(guest, "/cluster/handover", "POST")
         except CallError:
             return None
-        state, peers = self._node.state, self._files.peers
+        state = self._node.state
+        peers = self._files.peers
         needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
         nets = {net for game, net in needed if node_that_trained_net(state, game, net) == guest}
         kinds = RESULTS if guest in _recent_gauntlet_nodes(state) else ()

@@ -45,7 +45,8 @@ class GuestShardSource:
     """Audited guests as a source of shards."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
 
     async def list_local(self, game: str | None, after: int) -> list[FileRef]:
@@ -66,7 +67,9 @@ class GuestShardSource:
 
     async def list_replay_window(self, game: str) -> dict[str, list[tuple[str, FileRef]]]:
         """Return the shards of the other audited guests that a training may read, with their holders, by digest."""
-        alive, state, withdrawn = self._files.live_nodes(), self._node.state, self._files.withdrawn
+        alive = self._files.live_nodes()
+        state = self._node.state
+        withdrawn = self._files.withdrawn
         pending = {guest for guest in alive.audited - {alive.me} if guest not in withdrawn}
         departed = set(filter(self._files.policy.may_report_game_count, state.learner(game).data.keys() - alive.nodes))
         path = f"/cluster/shards?game={game}&after={int(replay_window_start(state, game))}"

@@ -45,7 +45,8 @@ class VerifyingShardFetcher:
     """The other nodes as a source of shards."""
 
     def __init__(self, files: FileExchangeContext, reader: ShardReaderProcess) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._reader = reader
         self._compared: dict[str, AuditCounts] = defaultdict(AuditCounts)  # results of audit searches, by guest
         self._coverage: dict[str, LowCoverageDetector] = defaultdict(LowCoverageDetector)  # by guest
@@ -210,7 +211,8 @@ class VerifyingShardFetcher:
     def _reject_shard(self, guest: str, sha256: str, reason: str) -> NoReturn:
         """Never fetch a shard again. An honest guest may have such shards after a long absence."""
         rejected = self._files.table.rejected
-        rejected[sha256], self._rejections[guest] = None, reason
+        rejected[sha256] = None
+        self._rejections[guest] = reason
         if len(rejected) > REJECTED_MAX:
             del rejected[next(iter(rejected))]
         raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")

@@ -35,7 +35,8 @@ class DrainHandover:
 
     def __init__(self, files: FileExchangeContext, guests: GuestResultHandover) -> None:
         self._guests = guests
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
         self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
 

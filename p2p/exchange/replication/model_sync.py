@@ -85,7 +85,8 @@ class ModelReplicator:
     what = "models"
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._paused: dict[MissingFile, int] = {}
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
@@ -127,7 +128,8 @@ class ModelReplicator:
         self._paused = {file: passes - 1 for file, passes in self._paused.items() if file in missing and passes > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champion_digests(state).values()) - {file.name for file in missing}
-        fetched, deadline = 0, monotonic() + TURN_S
+        fetched = 0
+        deadline = monotonic() + TURN_S
         for file in sorted(missing, key=self._fetch_priority):
             if others and file not in self._paused and monotonic() < deadline:
                 fetched += await self._try_fetch(file, others)
@@ -142,7 +144,9 @@ class ModelReplicator:
         return frozenset(net for net, failed in self._failures.items() if failed.last_at - failed.first_at >= LOST_S)
 
     def _record_failure(self, sha256: str) -> None:
-        now, before, file = monotonic(), self._failures.get(sha256), self._files.fetcher.incoming.get(sha256)
+        now = monotonic()
+        before = self._failures.get(sha256)
+        file = self._files.fetcher.incoming.get(sha256)
         share = 0.0 if file is None else file.received_fraction
         failed = FetchFailureStreak(now, now, share)
         if before is not None and share <= before.share:
@@ -233,7 +237,8 @@ class ChampionInstallMonitor:
 
     def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
         """`get_awaited` returns the champions that are not installed yet, by digest."""
-        self._node, self._get_awaited = node, get_awaited
+        self._node = node
+        self._get_awaited = get_awaited
         self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net
         self._installed = set[str]()
         self._duty = node.duties.register(
@@ -245,7 +250,8 @@ class ChampionInstallMonitor:
 
     def record_progress(self) -> None:
         """Record installations, downloaded chunks and failed downloads."""
-        awaited, installed = self._get_awaited(), set(self._node.installer.installed.values())
+        awaited = self._get_awaited()
+        installed = set(self._node.installer.installed.values())
         errors = [net.problem for net in awaited.values() if net.problem]
         if errors:
             self._duty.record_failure(errors[0])

@@ -34,7 +34,8 @@ class GauntletPartFetcher:
     """Fetches finished parts from other nodes, and tells this node's gauntlets which parts they need not play."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._offers: dict[str, delegated.DelegatedChunkList] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
@@ -42,7 +43,8 @@ class GauntletPartFetcher:
 
     async def fetch_missing(self) -> int:
         """Fetch the finished parts of this node's gauntlets; return how many files arrived."""
-        state, fetched = self._node.state, 0
+        state = self._node.state
+        fetched = 0
         mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
         self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
         needed = {_part_digest(part) for job in mine for part in find_gauntlet_part_jobs(state, job)}
@@ -96,7 +98,8 @@ class GauntletPartFetcher:
             path = self._part_path(part)
             is_here = path is not None and path.exists()
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
-                task, file = part.task, str(path) if is_here else None
+                task = part.task
+                file = str(path) if is_here else None
                 yield delegated.DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
 
     def _part_path(self, part: Job) -> Path | None:
@@ -112,7 +115,8 @@ class GauntletPartFetcher:
         return digest is not None and part.node in self._files.live_peers() and self._tries.get(digest, 0) < TRIES_MAX
 
     async def _try_fetch(self, part: Job) -> bool:
-        digest, holder = _part_digest(part), part.node
+        digest = _part_digest(part)
+        holder = part.node
         if digest is None or holder is None or not self._can_fetch(part):
             return False
         try:

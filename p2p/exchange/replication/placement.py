@@ -59,7 +59,8 @@ class ReplicaRing:
 
     def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
         """The nodes whose manifests a node polls; a draining one also follows the second copy, as its own leaves."""
-        sources, successors = self.predecessors({node}), self.successors([node])
+        sources = self.predecessors({node})
+        successors = self.successors([node])
         further = self.successors(successors) if is_draining else ()
         return frozenset({*sources, *self.predecessors(sources), *successors, *further} - {node})
 
@@ -124,7 +125,8 @@ class LiveNodes:
 
         Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
         """
-        holding, counting = self.non_draining & frozenset(holders), self.non_guest_nodes or self.non_draining
+        holding = self.non_draining & frozenset(holders)
+        counting = self.non_guest_nodes or self.non_draining
         return len(holding & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(holding)
 
     def _has_non_spot_holder(self, chosen: frozenset[str]) -> bool:
@@ -215,7 +217,9 @@ def fit_shards_to_quota(
     """Return which shards to fetch and which fetched ones to remove, so that the newest fit into the quota."""
     held = list(held)
     here = {ref.sha256 for ref in held}
-    left, fetch, drop = quota_bytes, [], []
+    left = quota_bytes
+    fetch = []
+    drop = []
     for ref in sorted([*held, *wanted], key=lambda ref: ref.newest_first_key):
         left -= ref.size_bytes
         if left >= 0 and ref.sha256 not in here:

@@ -46,7 +46,8 @@ class SpotNodeShardPusher:
 
     async def push_pending(self) -> None:
         """Have the nodes that should store the waiting shards copy them now."""
-        waiting, self._waiting = set(self._waiting), []
+        waiting = set(self._waiting)
+        self._waiting = []
         refs = await self._files.table.list_shards(at_once=True) if waiting else ()
         alive = self._files.live_nodes().without_audited_guests
         async with asyncio.TaskGroup() as group:

@@ -60,14 +60,17 @@ class ShardReplicator:
     def __init__(
         self, files: FileExchangeContext, source: VerifyingShardFetcher, guest_shards: GuestShardSource
     ) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._table = files.table
-        self._source, self._guest_shards = source, guest_shards
+        self._source = source
+        self._guest_shards = guest_shards
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
         self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
         self.passes = SyncPassTracker()
-        interval_s, wake = self._node.settings.exchange.interval_seconds, self.passes.wake
+        interval_s = self._node.settings.exchange.interval_seconds
+        wake = self.passes.wake
         self._uncopied = frozenset[str]()  # own shards that were waiting for a copy at the last pass
         self._outbound_inputs: object = None  # from which they were computed
         self._is_outbound_stalled = False  # none of those of the pass before had been copied
@@ -93,7 +96,9 @@ class ShardReplicator:
         """Record a failure if no waiting shard of this node was copied since the last pass."""
         if self._node.state.is_known_guest(self._node.name):  # its games wait for verification, which is rate-limited
             return
-        before, refs, announced = self._uncopied, await self._table.list_shards(), self._table.announced
+        before = self._uncopied
+        refs = await self._table.list_shards()
+        announced = self._table.announced
         if (refs, announced) != self._outbound_inputs:
             self._outbound_inputs = refs, announced
             self._uncopied = frozenset(ref.stem for ref in refs if ref.own and not ref.parts) - announced
@@ -109,7 +114,8 @@ class ShardReplicator:
         await self._files.peers.poll_neighbours(polled)
         await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
         await self._files.withdrawn.publish()
-        here, withdrawn = await self._table.list_shards(), self._files.withdrawn
+        here = await self._table.list_shards()
+        withdrawn = self._files.withdrawn
         seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
         if seen == self._settled:
             return 0
@@ -127,7 +133,8 @@ class ShardReplicator:
             if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
         }
         self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, available, self._replaced)
-        wanted, errors = self._shards_to_fetch(mine, holders, alive), self._fetch_errors
+        wanted = self._shards_to_fetch(mine, holders, alive)
+        errors = self._fetch_errors
         wanted_digests = {ref.sha256 for ref in wanted}
         wanted = [ref for ref in wanted if not self._tick_retry_backoff(ref.sha256)]
         fetch, drop = self._fit_to_quota(mine, wanted, holders, alive)
@@ -144,7 +151,8 @@ class ShardReplicator:
         """Fetch a shard that another node has just written; return whether it is here."""
         if self._files.policy.is_audited_guest(holder):
             return await self._guest_shards.accept_shard_offer(ref, holder)
-        holdings, alive = [(holder, ref)], self._files.live_nodes().without_audited_guests
+        holdings = [(holder, ref)]
+        alive = self._files.live_nodes().without_audited_guests
         if holder in self._files.withdrawn:
             return False
         if holder in alive.guests:
@@ -156,7 +164,8 @@ class ShardReplicator:
     def planned_fetches(self) -> Iterator[PlannedDownload]:
         """Yield the shards that the next passes will fetch, as of the last poll of other nodes."""
         alive = self._files.live_nodes().without_audited_guests
-        mine, holders = self._table.list_shards_blocking(), self._find_shard_holders(alive)
+        mine = self._table.list_shards_blocking()
+        holders = self._find_shard_holders(alive)
         fetch, _ = self._fit_to_quota(mine, self._shards_to_fetch(mine, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(holder_names(holders[ref.sha256]))
@@ -192,7 +201,9 @@ class ShardReplicator:
         self, mine: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LiveNodes
     ) -> tuple[list[FileRef], list[FileRef]]:
         """Return which shards to fetch and which ones to remove for that, but none for those that only guests have."""
-        offered, others, held = list[FileRef](), list[FileRef](), [ref for ref in mine if not ref.own]
+        offered = list[FileRef]()
+        others = list[FileRef]()
+        held = [ref for ref in mine if not ref.own]
         for ref in wanted:
             (offered if alive.guests.issuperset(holder_names(holders[ref.sha256])) else others).append(ref)
         quota = int(self._node.settings.exchange.shards_gb * GB)
@@ -210,7 +221,8 @@ class ShardReplicator:
         self._table.mark_replicated(it.stem for it in durable)
 
     async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
-        slots, fetched = asyncio.Semaphore(FETCHED_AT_ONCE), list[FileRef]()
+        slots = asyncio.Semaphore(FETCHED_AT_ONCE)
+        fetched = list[FileRef]()
 
         async def fetch(ref: FileRef) -> None:
             async with slots:

@@ -48,7 +48,8 @@ class NetRetention:
         self._delete_old_run_weights()
         if disk_shortage_bytes(node) > 0:
             self._delete_stalled_downloads()
-        held, quota = self._list_deletable_nets(), int(node.settings.exchange.nets_gb * GB)
+        held = self._list_deletable_nets()
+        quota = int(node.settings.exchange.nets_gb * GB)
         chosen = choose_evicted_nets(node.state, node.name, held, quota, disk_shortage_bytes(node))
         if deleted := sum(map(self._registry.remove, chosen)):
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
@@ -73,7 +74,8 @@ class NetRetention:
 
     def _delete_old_run_weights(self) -> None:
         """Delete the weights of all but the latest ended trainings; their losses and settings stay."""
-        folder, finished = self._node.folder, self._node.state.jobs.finished
+        folder = self._node.folder
+        finished = self._node.state.jobs.finished
         runs = (folder.run(path.name) for path in folder.jobs.glob("*") if path.name in finished)
         with suppress(FileNotFoundError):  # the job manager is removing a folder; the next pass continues
             files = [path for run in runs for name in (STATE_FILE, CANDIDATE_FILE) for path in run.rglob(name)]

@@ -51,7 +51,8 @@ class ShardMerger:
     """Keeps the number of shards on one node small."""
 
     def __init__(self, files: FileExchangeContext, source: VerifyingShardFetcher, reader: ShardReaderProcess) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._source = source
         self._reader = reader
         self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one

@@ -40,7 +40,8 @@ class ShardRetention:
     """Keeps some space on the disk of one node."""
 
     def __init__(self, files: FileExchangeContext) -> None:
-        self._files, self._node = files, files.node
+        self._files = files
+        self._node = files.node
         self._duty = self._node.duties.register(GAME_RETENTION, DEADLINE_S)
         self.service = periodic_service("SHARD_RETENTION", POLL_S, self.run_pass, timeout_s=POLL_TIMEOUT_S)
 
@@ -59,7 +60,8 @@ class ShardRetention:
         mine = await self._files.table.list_shards()
         listed = self._files.peers.holders_by_digest("shard")
         elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
-        chosen, missing = list[FileRef](), shortage + FREED_GB * GB
+        chosen = list[FileRef]()
+        missing = shortage + FREED_GB * GB
         samples_made = {game: self._node.state.learner(game).total_data.rows for game in {it.game for it in mine}}
         for ref in find_expired_shards(mine, elsewhere, samples_made):
             if missing <= 0:
@@ -75,7 +77,8 @@ class ShardRetention:
                 self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
     async def _evict_shards_as_guest(self, shortage: int) -> None:
-        table, state = self._files.table, self._node.state
+        table = self._files.table
+        state = self._node.state
         # A training may have fetched shards that its window does not name yet.
         training = {job.game for job in self._node.jobs.training_jobs}
         mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
@@ -113,7 +116,8 @@ def find_expired_shards(
     `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
     """
     left = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
-    newest_first, old = sorted(mine, key=lambda it: it.newest_first_key), list[FileRef]()
+    newest_first = sorted(mine, key=lambda it: it.newest_first_key)
+    old = list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
         if left[ref.game] <= 0:

@@ -66,7 +66,8 @@ class RelayChainDownload:
 
     def _next_missing_chunks(self) -> range | None:
         """Return the first missing chunks, as many as follow each other; None when all are here."""
-        here, count = self._incoming.received, len(self._incoming.content.chunks)
+        here = self._incoming.received
+        count = len(self._incoming.content.chunks)
         first = next((index for index in range(count) if index not in here), None)
         if first is None:
             return None
@@ -75,7 +76,8 @@ class RelayChainDownload:
     async def _fetch_from_parent(self, parent: str, run: range) -> None:
         """Fetch the first chunks of a run, or all, and store each as soon as it is complete."""
         content = self._incoming.content
-        first, stop = run.start * content.chunk_bytes, min(run.stop * content.chunk_bytes, content.size_bytes)
+        first = run.start * content.chunk_bytes
+        stop = min(run.stop * content.chunk_bytes, content.size_bytes)
         async with (
             asyncio.timeout(self._response_s) as deadline,
             self._calls.fetch_range(

@@ -124,10 +124,13 @@ class FileFetcher:
             return await self._download_and_install(wanted, holders, throttle)
 
     async def _download_and_install(self, wanted: _FetchRequest, holders: Sequence[str], throttle: Throttle) -> Path:
-        sha256, kind, game = wanted.sha256, wanted.kind, wanted.game
+        sha256 = wanted.sha256
+        kind = wanted.kind
+        game = wanted.game
         if not holders:
             raise FetchError(f"{wanted}: no reachable node has it")
-        slots, manifest = self._slots, None
+        slots = self._slots
+        manifest = None
         if kind == "shard":
             slots = self._shard_slots
             async with slots.acquire(kind):
@@ -138,8 +141,10 @@ class FileFetcher:
             file = PartialFile(folder, sha256, content)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
                 if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
-                    limits, ephemeral = self._limits, wanted.strategy == "ephemeral"
-                    plans, chunks = self._plans, len(content.chunks)
+                    limits = self._limits
+                    ephemeral = wanted.strategy == "ephemeral"
+                    plans = self._plans
+                    chunks = len(content.chunks)
                     parent = partial(plans.request_parent, sha256, group, chunks, is_ephemeral=ephemeral)
                     chain = RelayChainDownload(self._calls, incoming, limits, parent, slots, is_ephemeral=ephemeral)
                     await chain.run()
@@ -179,7 +184,8 @@ class FileFetcher:
         self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
     ) -> AsyncIterator[tuple[ChunkDigestList, Sequence[str]]]:
         """Yield the reported chunk lists with their holders: the one that fits `ref` first, then the largest group."""
-        sha256, ref = wanted.sha256, wanted.ref
+        sha256 = wanted.sha256
+        ref = wanted.ref
         if ref is not None and ref.sha256 == sha256 and ref.size_bytes <= CHUNK_BYTES:
             yield ChunkDigestList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
         queried = holders[:HOLDERS_MAX]
@@ -195,7 +201,8 @@ class FileFetcher:
     ) -> dict[str, ChunkDigestList]:
         """Return the chunk lists that holders report; after the first one, stop when no other comes within OTHERS_S."""
         tasks = {asyncio.ensure_future(self._fetch_chunk_list(wanted, holder, problems)): holder for holder in holders}
-        late, found = set(tasks), dict[str, ChunkDigestList]()
+        late = set(tasks)
+        found = dict[str, ChunkDigestList]()
         try:
             while late:
                 done, late = await asyncio.wait(
@@ -239,7 +246,8 @@ class FileFetcher:
         sha256 = None if wanted.ref is None else wanted.ref.manifest
         if sha256 is None:
             raise FetchError(f"{wanted}: no node lists this shard's manifest")
-        waiting, queried = list(holders), set[asyncio.Task[bytes]]()
+        waiting = list(holders)
+        queried = set[asyncio.Task[bytes]]()
         try:
             while waiting or queried:
                 if waiting:

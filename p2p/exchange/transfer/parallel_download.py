@@ -124,7 +124,8 @@ class ParallelDownload:
 
     async def _download_range(self, holder: str, run: range) -> None:
         size = self._content.chunk_bytes
-        first, stop = run.start * size, min(run.stop * size, self._content.size_bytes)
+        first = run.start * size
+        stop = min(run.stop * size, self._content.size_bytes)
         limit_s = self._limits.range_timeout_s(stop - first)
         path = f"/blobs/{self._sha256}"
         async with self._calls.fetch_range(

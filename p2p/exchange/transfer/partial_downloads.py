@@ -78,7 +78,8 @@ class PartialFile:
         return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]
 
     def _require_free_space(self, known: int) -> None:
-        free, needed = shutil.disk_usage(self.path.parent).free, FREE_SPACE_FACTOR * self.content.size_bytes - known
+        free = shutil.disk_usage(self.path.parent).free
+        needed = FREE_SPACE_FACTOR * self.content.size_bytes - known
         if free < needed:
             raise StorageError(
                 f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "

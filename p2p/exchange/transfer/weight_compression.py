@@ -71,7 +71,9 @@ def _deflate(plane: bytes) -> bytes:
 def _decode_frame(body: bytes, size: int, lengths: list[int]) -> bytes:
     values = np.zeros(size, np.uint8)
     for offset, length in enumerate(lengths):
-        plane, body, target = body[:length], body[length:], values[offset::PLANES]
+        plane = body[:length]
+        body = body[length:]
+        target = values[offset::PLANES]
         if length:
             target[:] = np.frombuffer(plane if length == len(target) else _inflate(plane, len(target)), np.uint8)
     return values.tobytes()

@@ -73,8 +73,10 @@ class OwnAddressMonitor:
 
     async def check_own_reachability(self) -> None:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
-        state, name = self._source.state, self._node.node_id
-        own, others = state.members.get(name), sorted(state.members.keys() - {name})
+        state = self._source.state
+        name = self._node.node_id
+        own = state.members.get(name)
+        others = sorted(state.members.keys() - {name})
         if self._skips_left or own is None or not others or not self._node.port:
             self._skips_left = max(0, self._skips_left - 1)
             return
@@ -87,7 +89,10 @@ class OwnAddressMonitor:
             self._silence = self._skips_left = min(HEALTHY_SKIPS, self._silence + 1)
             return
         if self._is_confirmed:
-            self._mismatches, self._silence, self._skips_left, self.health_conditions = 0, 0, HEALTHY_SKIPS, ()
+            self._mismatches = 0
+            self._silence = 0
+            self._skips_left = HEALTHY_SKIPS
+            self.health_conditions = ()
             return
         self._mismatches += 1
         if self._mismatches >= FAILURES_NEEDED:
@@ -121,7 +126,8 @@ class OwnAddressMonitor:
         return some
 
     async def _request_dial_back(self, member: str, request: DialBackRequest) -> DialBackResponse:
-        path, body = "/cluster/reach", request.model_dump_json().encode()
+        path = "/cluster/reach"
+        body = request.model_dump_json().encode()
         reply = await self._calls.request(member, "POST", path, body, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         try:
             reached = DialBackResponse.model_validate_json(reply)

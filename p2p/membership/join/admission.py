@@ -116,7 +116,8 @@ class JoinAdmission:
 
     def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
-        name, state = self._node.name, self._node.state
+        name = self._node.name
+        state = self._node.state
         contacts = decision.list_voter_contacts(state)
         return NodeInfo(node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts)
 
@@ -176,7 +177,8 @@ class JoinAdmission:
             raise JoinRefusedError(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
 
     def _check_replay(self, request: JoinRequest) -> Refusal | None:
-        now, at = self._wall(), float(request.timestamp)
+        now = self._wall()
+        at = float(request.timestamp)
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
         if abs(at - now) > SKEW_S:
@@ -210,7 +212,8 @@ class JoinAdmission:
 
 
 def _check_protocol_version(record: Join) -> Refusal | None:
-    node, protocol = record.node, record.protocol
+    node = record.node
+    protocol = record.protocol
     if protocol < PROTOCOL_OLDEST:
         text = f"{node} uses protocol {protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: update the node"
         return Refusal("protocol_too_old", 409, text)

@@ -257,7 +257,9 @@ class ClusterBootstrap:
                 self.own.add(address)
                 self._peers.pop(address, None)
             case PeerResponded(address, info) if (peer := self._peers.get(address)) is not None:
-                peer.info, peer.heard_s, peer.error = info, now, ""
+                peer.info = info
+                peer.heard_s = now
+                peer.error = ""
             case PeerQueryFailed(address, reason) if (peer := self._peers.get(address)) is not None:
                 peer.error = reason
             case ClusterIdProposed(adoption, ticket, address):
@@ -328,7 +330,8 @@ class ClusterBootstrap:
     @property
     def name_conflict_address(self) -> str | None:
         """The address of another node with the same name as this one; None if there is none."""
-        node, process_id = self.inputs.node, self.inputs.process_id
+        node = self.inputs.node
+        process_id = self.inputs.process_id
         for address, peer in self._peers.items():
             if peer.info is not None and peer.info.node == node and peer.info.life != process_id:
                 return address
@@ -409,7 +412,8 @@ class ClusterBootstrap:
         """Propose an id, on behalf of a peer if no other node reaches this one."""
         proposer = self.inputs.node
         if infos and self.reached is None:
-            was_requested, self._reach_requested = self._reach_requested, True
+            was_requested = self._reach_requested
+            self._reach_requested = True
             return [] if was_requested else [CheckReachability()]
         if infos and not self.reached:
             blank = [node for node, info in infos.items() if info.adopted is None]

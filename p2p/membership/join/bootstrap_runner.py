@@ -123,7 +123,8 @@ class JoinService:
 
     def build_http_handlers(self) -> Handlers:
         """The handlers of a node that is waiting to join: health, status, node info, and cluster id proposals."""
-        node, peers = self._core.inputs.node, self._core.inputs.peers
+        node = self._core.inputs.node
+        peers = self._core.inputs.peers
 
         async def health(_request: web.Request) -> web.Response:
             uptime_s = asyncio.get_running_loop().time() - self._since_s
@@ -285,7 +286,8 @@ class JoinService:
             contacts = await self._discover_contacts(contacts)
 
     async def _request_admission(self, contact: NodeContact, cluster_id: str) -> JoinResponse:
-        session, newcomer = self._newcomer.session, self._newcomer
+        session = self._newcomer.session
+        newcomer = self._newcomer
         for _ in range(SESSIONS_TRIED_MAX):
             record = await newcomer.build_record(session)
             request = sign_join_request(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())

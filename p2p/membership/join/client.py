@@ -125,7 +125,8 @@ class PreJoinClient:
         error_body = parse_error_body(content)
         if error_body is None:
             return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
-        code, message = error_body.code, one_line(error_body.message)
+        code = error_body.code
+        message = one_line(error_body.message)
         if code == "no_credential":
             message = f"it requires the cluster token: set {CLUSTER_VARIABLE} on all nodes"
         if code == "wrong_token":

@@ -87,7 +87,8 @@ def create_join_token(
     """
     contacts = tuple(contacts)
     origin: GuestOrigin = NodeTrustOrigin.RENTED if rented else NodeTrustOrigin.INVITED
-    private, name = secrets.token_bytes(node_key.KEY_BYTES), new_guest_name(state, origin)
+    private = secrets.token_bytes(node_key.KEY_BYTES)
+    name = new_guest_name(state, origin)
     content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,

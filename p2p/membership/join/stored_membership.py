@@ -57,7 +57,8 @@ async def load_or_create_cluster_id(
 
     StorageError, before anything is written, when the log and the stored id belong to two clusters.
     """
-    known, found = (await store.load_state()).get(CLUSTER_ID_FACT), consensus.state.cluster_id
+    known = (await store.load_state()).get(CLUSTER_ID_FACT)
+    found = consensus.state.cluster_id
     if known is not None and known != found:
         log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
         raise StorageError(

@@ -128,7 +128,8 @@ class EventBroadcaster:
         if not self._lookups.try_acquire(sender, time.monotonic()):
             raise BusyError(f"{sender} is forwarding too many events")
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
-        node, path = shared.publisher, f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
+        node = shared.publisher
+        path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
             rows = _EventsPage.model_validate_json(content, extra="ignore").events

@@ -132,7 +132,8 @@ class GossipService:
             self._incarnation = self._core.members[self._own.node].record.identity.incarnation + 1
         if self._timer is not None:
             self._timer.cancel()
-        self._core, self._observed = None, {}
+        self._core = None
+        self._observed = {}
         if self._sockets:
             with suppress(asyncio.CancelledError):
                 await asyncio.sleep(LEAVE_GRACE_S)
@@ -157,7 +158,8 @@ class GossipService:
     def _find_unheard_members(self) -> list[str]:
         """Members of the replicated state that this node has not heard from in their current session."""
         assert self._core is not None
-        known, now = self._core.members, time.monotonic()
+        known = self._core.members
+        now = time.monotonic()
 
         def is_missing(member: Member) -> bool:
             found = known.get(member.node)
@@ -235,7 +237,8 @@ class GossipService:
         await self._serve_socket(peer, found)
 
     async def _open_socket(self, peer: str) -> member_websocket.MemberSocket:
-        own, known = member_websocket.EphemeralKey(), self._keys.known(peer)
+        own = member_websocket.EphemeralKey()
+        known = self._keys.known(peer)
         if known is None:
             raise CallError(peer, "its key is not known")
         target = f"{ROUTE}?key={encode_base64url(own.public)}"

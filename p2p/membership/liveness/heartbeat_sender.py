@@ -190,12 +190,14 @@ class HeartbeatSender:
         return await self._post_report(session, OPTIONAL_FIELDS)
 
     async def _post_report(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
-        leader, report = session[0], self._report(self._measured)
+        leader = session[0]
+        report = self._report(self._measured)
         if self._reads_extended != session or without:
             without = (*without, *EXTENDED_FIELDS)
         left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
         body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
-        wall, began = self._clocks.wall(), self._clocks.monotonic()
+        wall = self._clocks.wall()
+        began = self._clocks.monotonic()
         limit_s = min(self._interval_s, CALL_MAX_S)
         content = await self._calls.request(leader, "POST", PATH, body, timeout_s=limit_s, bytes_max=RESPONSE_BYTES_MAX)
         response = HeartbeatResponse.model_validate_json(content)

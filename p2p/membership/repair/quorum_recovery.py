@@ -122,7 +122,8 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
     RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
     """
     with stopped.lock_stopped_node(root) as folder:
-        fresh, node = folder.log / RECOVERED, str(stopped.read_node_facts(folder).get(stopped.NAME_FACT) or "")
+        fresh = folder.log / RECOVERED
+        node = str(stopped.read_node_facts(folder).get(stopped.NAME_FACT) or "")
         interrupted = fresh.exists() and not folder.group.exists()
         path = fresh if interrupted else folder.group
         store = RaftStore(DiskFolder(path))
@@ -130,7 +131,8 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
             store.load_read_only()
         if store.snapshot is not None:
             state, version, uncertain = replay_log(store)
-            is_incomplete, voters = store.must_not_vote, store.voters or ()
+            is_incomplete = store.must_not_vote
+            voters = store.voters or ()
             yield RecoveryPlan(folder, node, state, version, voters, uncertain, is_incomplete, interrupted)
         elif (copy := read_state_copy(folder.state_copy)) is not None:
             state = StateMachine().load(copy.content)
@@ -154,9 +156,12 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
 
 def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
     """Apply all commands of a voter's log: the state, its version, and how many were not known to be agreed on."""
-    machine, base = StateMachine(), store.snapshot
+    machine = StateMachine()
+    base = store.snapshot
     assert base is not None
-    state, version, uncertain = machine.load(base.content), base.version, 0
+    state = machine.load(base.content)
+    version = base.version
+    uncertain = 0
     for command, index, _term in store[2:]:  # the first two are in the snapshot
         for payload in decode_payloads(command):
             state, _ = machine.apply(state, payload[TAG_BYTES:])
@@ -167,7 +172,8 @@ def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
 
 def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
     """Turn the folder into that of a new cluster with this node alone; StorageError if the disk fails."""
-    folder, fresh = found.folder, found.folder.log / RECOVERED
+    folder = found.folder
+    fresh = found.folder.log / RECOVERED
     if found.interrupted:
         cluster_id = str(found.state.cluster_id)
         archived = max(folder.log.glob(f"{folder.group.name}.{LOST}-*"), default=folder.log)

@@ -16,7 +16,8 @@ def read_stopped_node_state(paths: NodeFolder) -> tuple[ClusterState, int, tuple
     It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
     StorageError if it is unreadable.
     """
-    machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
+    machine = StateMachine()
+    store = RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.load_read_only()
     if not store.has_no_snapshot:

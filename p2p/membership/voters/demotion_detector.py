@@ -50,7 +50,8 @@ class DemotionDetector:
         """Whether the other voters have replaced this node; `leaderless` is whether it has no leader now."""
         now = self._monotonic()
         if not leaderless:
-            self._leaderless_since, self.message = None, ""
+            self._leaderless_since = None
+            self.message = ""
             return False
         if self._leaderless_since is None:
             self._leaderless_since = now

@@ -61,7 +61,8 @@ class DivergenceChecker:
         self._waiting: deque[tuple[int, ClusterState]] = deque(maxlen=DIGESTS_MAX)  # states without a digest yet
         self._digests: dict[int, str] = {}
         self._version, self._changed_at = 0, 0.0  # the present version, and since when it has been
-        self._due, self._turn = 0.0, 0
+        self._due = 0.0
+        self._turn = 0
         self._latest = 0  # the latest version with a digest
         self._agreeing: set[str] = set()  # nodes that have the same one
         self._resynced_at = -math.inf
@@ -75,7 +76,8 @@ class DivergenceChecker:
 
     async def compare_with_voters(self) -> None:
         """Compare this node's state with that of a voter, if that is due; where they differ, with those of all."""
-        now, voters = self._monotonic(), self._consensus.state.voters
+        now = self._monotonic()
+        voters = self._consensus.state.voters
         others = [it for it in voters if it != self._node]
         if not others:
             return
@@ -113,13 +115,16 @@ class DivergenceChecker:
 
     def _clear_digests(self) -> None:
         self._waiting.clear()
-        self._digests, self._latest = {}, 0
+        self._digests = {}
+        self._latest = 0
 
     async def _compute_digests(self, now: float) -> None:
         """Take the digests of the states kept, and of the current one if it has not changed for a while."""
-        version, state = self._consensus.version, self._consensus.state
+        version = self._consensus.version
+        state = self._consensus.state
         if version != self._version:
-            self._version, self._changed_at = version, now
+            self._version = version
+            self._changed_at = now
         elif now >= self._changed_at + QUIET_S * self._size_based_slowdown:
             self._waiting.append((version, state))
         while self._waiting:

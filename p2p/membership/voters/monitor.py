@@ -86,7 +86,8 @@ class VoterMonitor:
 
     def update_disconnected(self) -> None:
         """Record which voters this node is not connected to."""
-        engine, now = self._consensus.engine, self._monotonic()
+        engine = self._consensus.engine
+        now = self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
             missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
@@ -94,10 +95,15 @@ class VoterMonitor:
 
     def own_voter_report(self) -> VoterReport:
         """This node's own status; only for the event loop's thread."""
-        consensus, node = self._consensus, self._node
-        state, engine = consensus.state, consensus.engine
+        consensus = self._consensus
+        node = self._node
+        state = consensus.state
+        engine = consensus.engine
         leadership = state.roles.get(LEADER)
-        voters, leader, term, serves = state.voters, None if leadership is None else leadership.node, None, False
+        voters = state.voters
+        leader = None if leadership is None else leadership.node
+        term = None
+        serves = False
         if isinstance(engine, RaftConsensus):
             found = engine.voter_status
             voters = () if found is None else found.voters
@@ -124,13 +130,15 @@ class VoterMonitor:
 
     async def collect_status(self) -> VotersResponse:
         """The status of all voters, from this node and from those that respond now."""
-        own, now = self.own_voter_report(), self._monotonic()
+        own = self.own_voter_report()
+        now = self._monotonic()
         others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
         return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
 
     def _explain_voter_selection(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
-        waits, members = self._node.status.voter_change_wait, self._consensus.state.members.values()
+        waits = self._node.status.voter_change_wait
+        members = self._consensus.state.members.values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits

@@ -17,7 +17,8 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
 
     `copies` are nodes that do not vote and have a copy of the state, `peers` this node's configured peer addresses.
     """
-    leader, members = current_leader(state), state.members
+    leader = current_leader(state)
+    members = state.members
     if leader is None or leader.node != node or (len(members) == 1 and not peers):
         return
     voters = [members[it] for it in state.voters if it in members] or [leader]
@@ -39,7 +40,8 @@ def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Se
     yield from state_size_warnings(state)
     for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
-            text, remedy = f"{it} has reported implausible data, {reason}", member_removal_advice(it)
+            text = f"{it} has reported implausible data, {reason}"
+            remedy = member_removal_advice(it)
             yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=remedy, node=it)
 
 

@@ -54,7 +54,8 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
     handler.secrets.add(secrets)
     file.addFilter(handler.secrets)
     listener = QueueListener(waiting, file)
-    root, level = logging.getLogger(), logging.DEBUG if debug else logging.INFO
+    root = logging.getLogger()
+    level = logging.DEBUG if debug else logging.INFO
     before = root.level
     root.setLevel(level)
     for name in NOISY:
@@ -115,7 +116,8 @@ class SecretsFilter(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Replace the secrets in a record; always True."""
         if self._known is not None:
-            record.msg, record.args = self._redact(record.getMessage()), None
+            record.msg = self._redact(record.getMessage())
+            record.args = None
             record.exc_text = self._redact(record.exc_text) if record.exc_text else None
             if fields := get_extra_fields(record):
                 record.fields = {name: self._redact(str(value)) for name, value in fields.items()}
@@ -139,7 +141,9 @@ class BoundedQueueHandler(QueueHandler):
         plain = copy(record)
         if record.exc_info and not record.exc_text:
             plain.exc_text = logging.Formatter().formatException(record.exc_info)
-        plain.msg, plain.args, plain.exc_info = record.getMessage(), None, None
+        plain.msg = record.getMessage()
+        plain.args = None
+        plain.exc_info = None
         plain.fields = {name: str(value) for name, value in get_extra_fields(record).items()}
         return plain
 
@@ -189,7 +193,8 @@ class RotatingLogHandler(RotatingFileHandler):
         """Open the file again if another program, such as logrotate, has renamed or removed it."""
         path = Path(self.baseFilename)
         if self.stream is not None and not (path.exists() and samestat(path.stat(), fstat(self.stream.fileno()))):
-            renamed, self.stream = self.stream, self._open()
+            renamed = self.stream
+            self.stream = self._open()
             renamed.close()
 
 

@@ -56,14 +56,20 @@ class IncidentMonitor:
     def __init__(self, node: Node, board: StatusCache, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach this node, or ""."""
         self._local = local = node.local
-        self._voters, self._board, self._store = node.voters, board, node.link.basics.store
-        self._gossip, self._is_guest = node.gossip, node.link.basics.is_guest
+        self._voters = node.voters
+        self._board = board
+        self._store = node.link.basics.store
+        self._gossip = node.gossip
+        self._is_guest = node.link.basics.is_guest
         self._reachability = Reachability(local.name, local.membership)
-        self._detector, self._tracker = OutageDetector(), IncidentTracker()
+        self._detector = OutageDetector()
+        self._tracker = IncidentTracker()
         self._outages: list[Condition] = []
         self._paused: set[str] = set()
         self._history = IncidentHistory(local.router, self._store)
-        self._saved, self._leader, self._save_error = _SavedMonitorState(), "", ""
+        self._saved = _SavedMonitorState()
+        self._leader = ""
+        self._save_error = ""
         sender = ClusterNotificationSender(local, node.link.calls, board, self._detector, link)
         self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
@@ -113,12 +119,14 @@ class IncidentMonitor:
             )
 
     async def _update_incidents(self) -> None:
-        local, now = self._local, self._local.clock()
+        local = self._local
+        now = self._local.clock()
         if not self._is_guest:  # a guest sees only a part of the cluster
             self._outages = self._detector.update(now, self._observe_connectivity())
         self._record_leader_change()
         has_quorum = not self._voters.cluster_write_problem
-        members, unreachable = local.state.members, self._reachability.unreachable
+        members = local.state.members
+        unreachable = self._reachability.unreachable
         observer = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
         changes = self._tracker.update(now, self._collect_problems(), observer)
         for change in changes:
@@ -136,7 +144,9 @@ class IncidentMonitor:
         return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
     def _observe_connectivity(self) -> MemberReachability:
-        local, contact, unfit = self._local, self._reachability, self._local.unfit_nodes
+        local = self._local
+        contact = self._reachability
+        unfit = self._local.unfit_nodes
         disconnected = self._voters.unresponsive_voters if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
         contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
@@ -177,7 +187,8 @@ class IncidentMonitor:
         except RingriftError as error:
             self._save_error = str(error)
         else:
-            self._saved, self._save_error = state, ""
+            self._saved = state
+            self._save_error = ""
 
 
 def _should_show_in_terminal(incident: IncidentChange) -> bool:

@@ -44,7 +44,10 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         link: Callable[[], str],
     ) -> None:
         super().__init__(node.name, link)
-        self._node, self._calls, self._board, self._outages = node, calls, board, outages
+        self._node = node
+        self._calls = calls
+        self._board = board
+        self._outages = outages
         self._announced_until = node.clock()
 
     def cluster_id(self) -> str:

@@ -43,7 +43,8 @@ class PathMtuMonitor:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Probe until the block ends; requests within the block keep to the limits that are found."""
-        before, group = SEGMENT_LIMITS.set(self._limits), await asyncio.TaskGroup().__aenter__()
+        before = SEGMENT_LIMITS.set(self._limits)
+        group = await asyncio.TaskGroup().__aenter__()
         task = group.create_task(every(ROUND_S, self.probe_due_addresses, timeout_s=ROUND_TIMEOUT_S), name="path watch")
         try:
             yield
@@ -60,7 +61,8 @@ class PathMtuMonitor:
         """The names of the other members, by the first address of each."""
         if self._link is None:
             return {}
-        own, members = self._link.basics.settings.node.node_id, self._link.state.members.values()
+        own = self._link.basics.settings.node.node_id
+        members = self._link.state.members.values()
         return {it.addresses[0]: it.node for it in members if it.addresses and it.node != own}
 
     def pop_failed_nodes(self) -> Collection[str]:
@@ -86,7 +88,8 @@ class PathMtuMonitor:
     async def probe_due_addresses(self) -> None:
         """Probe some addresses that are suspect, or new at the start or after a loss, and rarely the oldest one."""
         self._round += 1
-        names, failed = self.members_by_address(), self.pop_failed_nodes()
+        names = self.members_by_address()
+        failed = self.pop_failed_nodes()
         self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *names)}
         self._losses = {address: it for address, it in self._losses.items() if address in self._probed}
         # the hash differs between processes, so that the nodes of a cluster do not all probe the same one
@@ -111,5 +114,6 @@ class PathMtuMonitor:
         elif address not in self._losses:
             self._limits[probe.ip] = SEGMENT_BYTES_MIN  # requests get through while the path is measured
             if (loss := await probe.measure_mtu()) is not None:
-                self._losses[address], self._limits[probe.ip] = loss, loss.segment_bytes
+                self._losses[address] = loss
+                self._limits[probe.ip] = loss.segment_bytes
                 logger.warning("%s: %s", loss.describe("this node", address), loss.advice)

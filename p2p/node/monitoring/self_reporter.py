@@ -27,13 +27,15 @@ class SelfReporter:
         self._node = pipeline.node
         self._exchange = exchange
         self._monotonic = monotonic
-        self._sent, self._sent_at = b"", 0.0
+        self._sent = b""
+        self._sent_at = 0.0
 
     # ---- by gossip, to all: where it is, how well it is, what it holds ----
 
     def build_gossip_record(self) -> NodeMetadata:
         """The content of the gossip record as of now."""
-        addresses, (health, cause) = self._node.own_record.addresses, self._current_health()
+        addresses = self._node.own_record.addresses
+        health, cause = self._current_health()
         return NodeMetadata(
             addresses=addresses[:ADDRESSES_MAX],
             reach=Dialability.DIALABLE if addresses else Dialability.OUTBOUND,
@@ -57,9 +59,11 @@ class SelfReporter:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
         if is_large_cluster(self._node.state):
             return b""
-        root, now = bytes.fromhex(self._exchange.manifest_root), self._monotonic()
+        root = bytes.fromhex(self._exchange.manifest_root)
+        now = self._monotonic()
         if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
-            self._sent, self._sent_at = root, now
+            self._sent = root
+            self._sent_at = now
         return self._sent
 
     # ---- by heartbeat, to the leader: its machine and its jobs ----
@@ -73,7 +77,8 @@ class SelfReporter:
 
     def can_skip_heartbeat(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
-        members, observed = self._node.state.members, self._node.membership.gossip.member_observations()
+        members = self._node.state.members
+        observed = self._node.membership.gossip.member_observations()
         return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
     def wake_on_gauntlet_progress(self, wake: Callable[[], None]) -> None:

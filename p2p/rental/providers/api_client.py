@@ -104,7 +104,8 @@ class ProviderClient:
         """`url`: the beginning of all addresses. `spacing_s`: between the starts of any two calls of the account."""
         parts = urlsplit(url)
         self.provider = provider
-        self._address, self._prefix = parts.netloc, parts.path.rstrip("/")
+        self._address = parts.netloc
+        self._prefix = parts.path.rstrip("/")
         self._key = key
         self._http = HttpClient(ssl.create_default_context() if parts.scheme == "https" else None)
         self._monotonic = monotonic
@@ -179,7 +180,8 @@ class ProviderClient:
         headers = {"Authorization": f"Bearer {secret}", "Accept": "application/json"}
         if content:
             headers["Content-Type"] = "application/json"
-        limits, no_retry = aiohttp.ClientTimeout(total=endpoint.limit_s), _no_retry_middleware()
+        limits = aiohttp.ClientTimeout(total=endpoint.limit_s)
+        no_retry = _no_retry_middleware()
         what = f"{self.provider}: {endpoint.method} {endpoint.path}"
         try:
             async with await self._http.send_streaming(

@@ -204,7 +204,8 @@ def _require_last_page(page: _PodListPage) -> None:
 
 def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
-    price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
+    price = gpu.price.get(cloud.lower())
+    most = gpu.most.get(cloud.lower())
     is_wanted = not search.gpu or any(is_same_gpu(search.gpu, name) for name in (gpu.id, gpu.name))
     if not price or (most is not None and most < search.gpus) or not is_wanted:
         return
@@ -264,7 +265,8 @@ def _parse_machine(pod: _Pod, runtime: _PodRuntime | None) -> ListedMachine:
     status = STATUSES.get(pod.status, MachineStatus.UNKNOWN)
     if status is MachineStatus.RUNNING and runtime is None:
         status = MachineStatus.STARTING
-    disk_gb, volume_gb = pod.disk_gb or 0.0, pod.volume_gb or 0.0
+    disk_gb = pod.disk_gb or 0.0
+    volume_gb = pod.volume_gb or 0.0
     stored_gb = 2 * volume_gb if status is MachineStatus.STOPPED else disk_gb + volume_gb
     ports = (runtime and runtime.ports) or []
     started_at = pod.started_at or pod.made_at

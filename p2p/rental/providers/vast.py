@@ -165,7 +165,8 @@ class VastProvider:
             filters["gpu_name"] = _gpu_name_filter(search.gpu)
         listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
         offers = [_parse_offer(it, spot=search.spot) for it in listed if not search.spot or it.min_bid is not None]
-        price_max, bid_max = search.dollars_per_hour_max, BID_DOLLARS[1]
+        price_max = search.dollars_per_hour_max
+        bid_max = BID_DOLLARS[1]
         affordable = (it for it in offers if it.dollars_per_hour <= price_max and it.bid <= bid_max)
         suitable = (it for it in affordable if provider.meets_requirements(it, search))
         return sorted(suitable, key=lambda it: it.dollars_per_hour)
@@ -173,7 +174,8 @@ class VastProvider:
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
         instances: dict[int, _Instance] = {}
-        query, totals = {"limit": str(PAGE)}, list[int]()
+        query = {"limit": str(PAGE)}
+        totals = list[int]()
         for _ in range(PAGES_MAX):
             page = _require_ok(await self._calls.request(MACHINES, query=query)).parse(_InstanceListPage)
             instances.update((it.id, it) for it in page.instances)
@@ -288,7 +290,8 @@ def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec) -> Mapping[
 
 def _parse_machine(instance: _Instance) -> ListedMachine:
     status = _parse_status(instance)
-    host, ports = (instance.public_ipaddr or "").strip(), instance.ports or {}
+    host = (instance.public_ipaddr or "").strip()
+    ports = instance.ports or {}
     named = f"[{host}]" if ":" in host else host
     mappings = {inner.removesuffix("/tcp"): mappings[0].port for inner, mappings in ports.items() if mappings}
     runs = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}

@@ -41,7 +41,8 @@ def read_response_body(
     response: HTTPResponse, node: str, timeout_s: float, monotonic: Callable[[], float] = time.monotonic
 ) -> bytes:
     """Read a body; TimeoutError if it takes too long, RingriftError with the name of the `node` if it is too large."""
-    content, deadline = bytearray(), monotonic() + timeout_s
+    content = bytearray()
+    deadline = monotonic() + timeout_s
     while part := response.read1(PART_BYTES):
         content += part
         if len(content) > RESPONSE_BYTES_MAX:

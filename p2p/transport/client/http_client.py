@@ -101,7 +101,8 @@ class _RelayingConnector(aiohttp.TCPConnector):
 
     async def _connect_via_relay(self, dialler: RelayDialler, req: aiohttp.ClientRequest) -> ResponseHandler:
         node = str(req.url.raw_host)
-        connection, trust = await dialler.dial(node, self._lane), dialler.trust
+        connection = await dialler.dial(node, self._lane)
+        trust = dialler.trust
         if not req.is_ssl():
             _, protocol = await self._loop.create_connection(self._factory, sock=connection)
             return protocol
@@ -241,7 +242,8 @@ def _add_relay_host_header(address: str, headers: Mapping[str, str]) -> Mapping[
 
 async def iter_body_chunks(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
     """The parts of a body as they arrive; BodyTooLargeError if they exceed `bytes_max` bytes."""
-    left, too_large = bytes_max, BodyTooLargeError(f"more than {bytes_max} bytes")
+    left = bytes_max
+    too_large = BodyTooLargeError(f"more than {bytes_max} bytes")
     if (response.content_length or 0) > bytes_max:
         raise too_large
     async for part in response.content.iter_chunked(PART_BYTES):

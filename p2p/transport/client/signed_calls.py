@@ -190,7 +190,8 @@ class SignedClient:
 
     def pop_failed_nodes(self) -> frozenset[str]:
         """The nodes to which a call has timed out or lost its connection since this was last called."""
-        failed, self._failed = self._failed, OrderedDict()
+        failed = self._failed
+        self._failed = OrderedDict()
         return frozenset(failed)
 
     async def request(
@@ -239,7 +240,8 @@ class SignedClient:
 
         The circuit breaker has no say: callers have their own pauses.
         """
-        call, reasons = NodeRequest(node, "GET", target), ["its address is not known"]
+        call = NodeRequest(node, "GET", target)
+        reasons = ["its address is not known"]
         try:
             async with asyncio.timeout(timeout_s):
                 for address in self._list_addresses(node):
@@ -263,7 +265,8 @@ class SignedClient:
     @asynccontextmanager
     async def open_response(self, call: NodeRequest) -> AsyncIterator[aiohttp.ClientResponse]:
         """A response whose body the caller reads within the block and the call's timeout; CallError also inside it."""
-        node, limit = call.node, asyncio.timeout(call.timeout_s)
+        node = call.node
+        limit = asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
             reason = self._breaker.reason(node).removeprefix(f"{node}: ")
             text = f"it failed to respond several times and is temporarily skipped ({reason})"
@@ -324,8 +327,11 @@ class SignedClient:
 
     async def _try_addresses(self, call: NodeRequest) -> aiohttp.ClientResponse:
         """The response from the first address that gives one; UnreachableError if none does."""
-        node, reasons, codes = call.node, list[str](), set[str]()
-        addresses, failure = self._list_addresses(node), UnreachableError
+        node = call.node
+        reasons = list[str]()
+        codes = set[str]()
+        addresses = self._list_addresses(node)
+        failure = UnreachableError
         if not addresses:
             raise UnreachableError(node, "its address is not known")
         for address in addresses:
@@ -365,7 +371,8 @@ class SignedClient:
         return _is_relayed(address) or await self._verify_address(node, address)
 
     def _record_good_address(self, node: str, address: str) -> None:
-        now, (good, until_s) = asyncio.get_running_loop().time(), self._good_address.get(node, ("", 0.0))
+        now = asyncio.get_running_loop().time()
+        good, until_s = self._good_address.get(node, ("", 0.0))
         if address != good or now >= until_s:
             _put_lru(self._good_address, node, (address, now + RELAYED_S if _is_relayed(address) else math.inf))
 

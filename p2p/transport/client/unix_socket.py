@@ -89,7 +89,8 @@ def _send_request(
     Every client of the socket is an admin of this node. A command for the leader may need an admin token that the node
     does not have: then the command is sent again with the user's token from RINGRIFT_ADMIN_TOKEN.
     """
-    node, timeout_s = f"the node in {connection.data_dir}", connection.timeout_s
+    node = f"the node in {connection.data_dir}"
+    timeout_s = connection.timeout_s
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         with send_and_open_response(connection, method, path, body, headers) as response:

@@ -228,7 +228,8 @@ def _close_if_unstarted(watched: "TimeoutProtocol", connection: socket.socket) -
 
 async def peek_first_byte(connection: socket.socket) -> bytes:
     """The first byte received, left in the socket; b"" if the client has closed the connection."""
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
     loop.add_reader(connection, readable.set)
     try:
         await readable.wait()
@@ -357,7 +358,8 @@ def record_connection_auth(
     """
     connection = None if transport is None else transport.get_protocol()
     if isinstance(connection, TimeoutProtocol):
-        connection.slot.known, connection.slot.is_valid = known, is_valid
+        connection.slot.known = known
+        connection.slot.is_valid = is_valid
         if member is not None:
             connection.on_member(member, lane)
 

@@ -61,7 +61,8 @@ class ConnectionSlots:
 
         There is one more for each member, because all of them connect to a new leader at the same time.
         """
-        shared, spare = self._slots[None], self._members()
+        shared = self._slots[None]
+        spare = self._members()
         if self._sites[slot.site] >= self._limits.per_site + spare:
             evicted = _choose_slot_to_evict(it for it in shared if it.site == slot.site)
         elif len(shared) >= self._limits.total + spare:

@@ -83,7 +83,8 @@ def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: i
 
     Where the sockets of a proxy are hidden from this user, all connections of the proxy's user count as its own.
     """
-    held, users = set[str](), set[int]()
+    held = set[str]()
+    users = set[int]()
     for proxy in proxies:  # before the table is read, so that a socket that is open there cannot be missed here
         try:
             held.update(_list_process_fds(proxy.pid))

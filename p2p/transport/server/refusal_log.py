@@ -62,12 +62,14 @@ class RefusalLog:
     def record(self, refusal: Refusal, method: str, target: str, address: str) -> None:
         """Log a refusal, or only count it if the rate limit is reached."""
         self.counts[refusal.code] += 1
-        now, site = self._monotonic(), rate_limit_key(address)
+        now = self._monotonic()
+        site = rate_limit_key(address)
         peer = self._get_peer_budget(site, now)
         if not (peer.bucket.try_acquire(now) and self._all.try_acquire(now)):
             peer.suppressed += 1
             return
-        shown, cut = ascii(target[:PATH_CHARS_MAX]), "..." if len(target) > PATH_CHARS_MAX else ""
+        shown = ascii(target[:PATH_CHARS_MAX])
+        cut = "..." if len(target) > PATH_CHARS_MAX else ""
         request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
         more = f" ({peer.suppressed} earlier ones were not logged)" if peer.suppressed else ""
         logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, more)

@@ -90,14 +90,17 @@ class ReloadingTlsContexts:
         self._update_trust()
 
     def _load_certificate(self, cert: Path, key: Path) -> None:
-        server, own = self._load_server(cert, key), read_certificates(cert)
+        server = self._load_server(cert, key)
+        own = read_certificates(cert)
         leaf = parse_leaf(own, cert)
         if self._peer_check is not None:
             chain = build_chain(leaf, [*own, *self._authorities])
             if leaf != self._leaf:
                 self._require_valid_dates(chain, cert)
             self._require_accepted(PeerCheck(server, chain), self._peer_check, cert)
-        self.server.current, self._leaf, self._own = server, leaf, own
+        self.server.current = server
+        self._leaf = leaf
+        self._own = own
         self._update_trust()
 
     def _require_valid_dates(self, chain: Sequence[x509.Certificate], cert: Path) -> None:
@@ -171,5 +174,6 @@ def _find_issuers(certificate: x509.Certificate, candidates: Sequence[bytes]) ->
 
 def _read_validity(certificate: x509.Certificate, *, is_leaf: bool) -> CertificateValidity:
     name = "TLS certificate" if is_leaf else f"CA certificate {certificate.subject.rfc4514_string()[:NAME_CHARS_MAX]}"
-    start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    start = certificate.not_valid_before_utc
+    end = certificate.not_valid_after_utc
     return CertificateValidity(name, start.timestamp(), end.timestamp())

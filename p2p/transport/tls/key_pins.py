@@ -61,7 +61,8 @@ def no_pin(_subject: str) -> None:
 def unverified_tls_context() -> ssl.SSLContext:
     """A client context that accepts any certificate: for use with a pin, or where no data is trusted or secret."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     return context
 
 

@@ -130,7 +130,8 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
 
 
 def _read_counters(selfplay: Selfplay) -> tuple[int, int, int, int]:
-    tally, counters = selfplay.tally, selfplay.search.counters
+    tally = selfplay.tally
+    counters = selfplay.search.counters
     return tally.decisions, tally.distinct, counters.cached, counters.evaluated
 
 

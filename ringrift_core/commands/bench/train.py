@@ -103,7 +103,8 @@ def bench_train(
             run_selfplay(spec, lambda _report: None, lambda: False)
         reader = ShardReader((folder,))
         window = build_replay_window(reader, key, datetime.now(UTC), None)
-        stream, device = SampleStream(reader, window, batch, seed=1, root_share=0.2), choose_device("auto")
+        stream = SampleStream(reader, window, batch, seed=1, root_share=0.2)
+        device = choose_device("auto")
         feed = BatchFeed(stream, BatchTensorBuilder(key, device))
         results = [
             asdict(compare_with_bare_loop(Net(key, arch, NET_VERSION), device, feed, steps, runs))
@@ -116,7 +117,8 @@ def bench_train(
 
 def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
-    cores, batch = usable_cores(), feed.stream.batch
+    cores = usable_cores()
+    batch = feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
         timer = TrainingStepBenchmark(net, device, batch, make_benchmark_source(feed.stream, feed.assembler))
@@ -128,11 +130,13 @@ def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed,
 
 def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
     """Measure one net: bare loop, trainer, bare loop, trainer, ..."""
-    batch, batches = feed.stream.batch, feed.batches()
+    batch = feed.stream.batch
+    batches = feed.batches()
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
     bare = BareTrainingLoop(net.to(device))
-    trained, bares = [], [bare.measure_samples_per_s(preloaded, steps, batch)]
+    trained = []
+    bares = [bare.measure_samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
@@ -195,7 +199,8 @@ def doubling_counts(most: int) -> Iterator[int]:
 def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
     """Samples per second in one turn of at least one step."""
     torch.set_num_threads(threads)
-    samples, started = 0, perf_counter()
+    samples = 0
+    started = perf_counter()
     for inputs, targets in itertools.cycle(batches):
         samples += len(targets.value)
         float(trainer.step(inputs, targets).total)  # reading the loss waits for the device

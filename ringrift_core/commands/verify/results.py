@@ -24,7 +24,8 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
         raise StorageError(f"no matches or gauntlets under {', '.join(map(str, paths))}")
     reports: list[dict[str, object]] = []
     for path in files:
-        fault, absent = None, []
+        fault = None
+        absent = []
         try:
             if path.parent.name == FOLDER:
                 absent = _absent_matches(path)

@@ -64,7 +64,8 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
 
 def verify_file(path: Path) -> tuple[TraceCounts, str]:
     """The counts of one file and its first mismatch; a damaged file counts as one mismatch."""
-    counts, first = TraceCounts(), ""
+    counts = TraceCounts()
+    first = ""
     try:
         for line, record in read_records(path):
             counts.games += 1
@@ -159,7 +160,8 @@ def _require_equal(what: str, recorded: object, computed: object) -> None:
 def _describe_legal_diff(listed: object, legal: set[str]) -> str:
     if not isinstance(listed, list) or not all(isinstance(ply, str) for ply in listed):
         return f"not a list of strings: {listed!r}"
-    missing, extra = sorted(legal - set(listed)), sorted(set(listed) - legal)
+    missing = sorted(legal - set(listed))
+    extra = sorted(set(listed) - legal)
     if missing or extra:
         return f"legal but not recorded: {missing}; recorded but not legal: {extra}"
     return "not sorted by code point, or contains duplicates"
@@ -170,7 +172,8 @@ def _describe_state_diff(recorded: object, computed: dict[str, Any]) -> str:
         return f"recorded {recorded!r}"
     parts = []
     for key in sorted(set(recorded) | set(computed)):
-        old, new = recorded.get(key), computed.get(key)
+        old = recorded.get(key)
+        new = computed.get(key)
         if old == new:
             continue
         if isinstance(old, dict) and isinstance(new, dict):

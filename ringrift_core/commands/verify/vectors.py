@@ -91,7 +91,8 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
 def verify_file(path: Path) -> tuple[VectorResultCounts, str]:
     """The counts of one file and its first mismatch."""
     statuses = _load_json(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
-    tally, first = VectorResultCounts(), ""
+    tally = VectorResultCounts()
+    first = ""
     document = _load_json(path)
     if not isinstance(document.get("vectors"), list):
         raise StorageError(f"{path} has no 'vectors' list")
@@ -226,7 +227,8 @@ def emulate_victory_thresholds(
     """
     players = int(array[at.SEATS])
     seats = slice(1, players + 1)
-    rings, territory = board.rings_to_win(players), board.territory_to_win(players)
+    rings = board.rings_to_win(players)
+    territory = board.territory_to_win(players)
     array[at.ELIMINATED :][seats] += sign * (rings - int(state.get("victoryThreshold", rings)))
     if players == 2:
         array[at.TERRITORY :][seats] += sign * (territory - int(state.get("territoryVictoryThreshold", territory)))
@@ -286,7 +288,8 @@ _EFFECTS: dict[str, Callable[[Position, dict[str, Any]], None]] = {
 
 
 def _move_to_ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
-    board, kind = position.board, move["type"]
+    board = position.board
+    kind = move["type"]
     if kind in PASS_PLIES:
         return (PASS_PLIES[kind],)
 
@@ -337,7 +340,8 @@ def failed_assertions(
     position: Position, before: state_vector.StateVector, vector: dict[str, Any], moves: list[dict[str, Any]]
 ) -> list[str]:
     """Describe the assertions that do not hold."""
-    before, after = before.copy(), Position(position.board, position.state.copy())
+    before = before.copy()
+    after = Position(position.board, position.state.copy())
     for array in (before, after.state):
         emulate_victory_thresholds(position.board, array, vector["input"]["state"], sign=-1)
     values = _actual_state_values(after, before)
@@ -351,7 +355,8 @@ def failed_assertions(
 
 
 def _actual_state_values(position: Position, before: state_vector.StateVector) -> dict[str, Any]:
-    array, board = position.state, position.board
+    array = position.state
+    board = position.board
     over = bool(array[at.REASON])
     stacks, markers, collapsed = _count_cell_kinds(board, array)
     _, markers_before, collapsed_before = _count_cell_kinds(board, before)
@@ -387,7 +392,8 @@ def _count_cell_kinds(board: Board, array: state_vector.StateVector) -> tuple[in
 
 
 def _capture_chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
-    board, array = position.board, position.state
+    board = position.board
+    array = position.state
     rings = state_vector.rings_at(board, array, parse_vector_cell(board, moves[-1]["to"]))
     targets = {parse_vector_cell(board, move["captureTarget"]) for move in moves}
     return {

@@ -38,15 +38,19 @@ def translate_variables(
     values: Mapping[str, str], original: list[str], file: str
 ) -> tuple[dict[str, str], MigrationReport]:
     """The values for our variables, by their keys in RENAMED; a variable that is set under our name is left alone."""
-    translated, mapped, ignored = {}, dict[str, str](), []
+    translated = {}
+    mapped = dict[str, str]()
+    ignored = []
     for name, target in RENAMED.items():
         if name not in values or target in values or target in mapped.values():
             continue
-        text, mapped[name] = values[name], target
+        text = values[name]
+        mapped[name] = target
         if target == ADVERTISE:
             text = f"[{text}]" if text.count(":") > 1 and not text.startswith("[") else text
             if ADVERTISE_PORT in values:
-                text, mapped[ADVERTISE_PORT] = f"{text}:{values[ADVERTISE_PORT]}", target
+                text = f"{text}:{values[ADVERTISE_PORT]}"
+                mapped[ADVERTISE_PORT] = target
         elif target == PEERS:
             # A cluster uses TLS everywhere or nowhere, so an https:// URL among plain peers is a web proxy.
             plain = [peer for peer in split_list(text) if not peer.lower().startswith("https:")]

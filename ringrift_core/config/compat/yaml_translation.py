@@ -58,7 +58,8 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
     own = [(path, entry) for path, entry in leaves if not is_old(path, entry)]
     explicit = {ALIASES.get(path, path) for path, _ in own}
     translated: dict[str, ConfigEntry] = {}
-    mapped, ignored = {}, []
+    mapped = {}
+    ignored = []
     for path, entry in _expand_mapped_sections([leaf for leaf in leaves if is_old(*leaf)]):
         target = TARGETS.get(path, "")
         applies = bool(target) and (target not in explicit or path in SWITCHES)

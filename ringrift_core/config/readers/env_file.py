@@ -143,7 +143,8 @@ def _parse_variable_name(line: str) -> str:
 
 
 def _parse_assignment(line: str, source: str) -> tuple[str, str]:
-    name, (_, equals, after) = _parse_variable_name(line), line.partition("=")
+    name = _parse_variable_name(line)
+    _, equals, after = line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
@@ -170,7 +171,8 @@ def _unquote_value(text: str, source: str) -> str:
     quote = text[:1]
     if quote not in {"'", '"'}:
         return _unescape(text, source)
-    value, at = "", 1
+    value = ""
+    at = 1
     while at < len(text) and text[at] != quote:
         if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in DOUBLE_QUOTE_ESCAPES:
             at += 1
@@ -186,7 +188,8 @@ def _unquote_value(text: str, source: str) -> str:
 
 
 def _unescape(text: str, source: str) -> str:
-    value, at = "", 0
+    value = ""
+    at = 0
     while at < len(text):
         if text[at] == "\\":
             at += 1

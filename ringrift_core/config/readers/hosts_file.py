@@ -175,7 +175,8 @@ def _translate_old_fields(
     fields = {key: entry for key, entry in entries.items() if key in FIELDS}
     mapped = {old: new for old, new in RENAMED.items() if old in entries and entries[old].value and new not in fields}
     fields |= {new: entries[old] for old, new in mapped.items()}
-    host, status = fields.get("ssh_host"), fields.get("status")
+    host = fields.get("ssh_host")
+    status = fields.get("status")
     if (host is None or not host.value) and "tailscale_ip" in mapped:
         fields["ssh_host"] = fields["address"]
     elif host is not None and isinstance(host.value, str) and "@" in host.value:
@@ -183,7 +184,8 @@ def _translate_old_fields(
         fields |= {"ssh_host": ConfigEntry(address, host.source), "ssh_user": ConfigEntry(user, host.source)}
         mapped["USER@ in ssh_host"] = "ssh_user"
     if is_original and status is not None and str(status.value).lower() == "active":
-        fields["status"], mapped["status active"] = ConfigEntry(READY, status.source), READY
+        fields["status"] = ConfigEntry(READY, status.source)
+        mapped["status active"] = READY
     ignored = (key for key, entry in entries.items() if key not in fields | mapped and entry.value != "")
     return fields, MigrationReport(mapped=mapped, ignored=tuple(ignored))
 

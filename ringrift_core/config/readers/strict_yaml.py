@@ -142,7 +142,8 @@ def read_settings_text(path: Path, name: str, kind: str, bytes_max: int) -> str 
 
 class _YamlNodeConverter:
     def __init__(self, loader: RestrictedYamlLoader, name: str) -> None:
-        self._loader, self._name = loader, name
+        self._loader = loader
+        self._name = name
 
     def to_entry(self, node: yaml.Node) -> ConfigEntry:
         source = self._file_and_line(node)

@@ -49,7 +49,8 @@ BASELINES = {
 }
 SMALL_BOARDS = ("square8", "hex8")
 # two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
-RANDOM_RATE, GREEDY_RATE = 0.85, 0.70
+RANDOM_RATE = 0.85
+GREEDY_RATE = 0.70
 # shares that heuristic:16 must reach against heuristic: some three standard errors below the measured ones
 SEARCH_RATES = {
     "square8_2p": 0.65,
@@ -120,7 +121,8 @@ class GateReport(BaseModel):
 
 def built_in_match_specs(key: ConfigKey, mode: GateThoroughness) -> list[GateMatchSpec]:
     """The matches between the built-in players of one configuration."""
-    game, players = str(key), key.players
+    game = str(key)
+    players = key.players
     if key.board_type not in SMALL_BOARDS:
         return [GateMatchSpec(game, "heuristic", "random", LARGE_GAMES, to_multiplayer_win_rate(GREEDY_RATE, players))]
     return [

@@ -181,7 +181,8 @@ class MatchupRunner:
 
     def _is_helper_overdue(self, number: int, needed_at: float) -> bool:
         first, last = self._chunks[number]
-        now, own_s = self._helpers.clock(), self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
+        now = self._helpers.clock()
+        own_s = self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
         return now - self._claimed_at.get(number, now) >= TIMEOUT_FACTOR * own_s and now - needed_at >= GRACE * own_s
 
     def _collect_helper_chunks(self) -> Collection[int]:
@@ -219,7 +220,8 @@ def verify_helper_chunk(match: StoredMatch, series: MatchSeries, chunk: ChunkRan
             "this partial result belongs to another match: its game, agents, opening book or seed differs"
         )
     games = [MatchGameRecord(**dict(game)) for game in match.games]
-    openings, players = series.openings[slice(*chunk)], series.book.key.players
+    openings = series.openings[slice(*chunk)]
+    players = series.book.key.players
     if match.purpose != PART_PURPOSE or not is_complete_chunk(games, openings, players):
         raise StorageError(
             f"this partial result does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}, which were "

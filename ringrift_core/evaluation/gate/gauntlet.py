@@ -72,7 +72,8 @@ class GauntletSettings:
 
     def blocks(self, row: win_rates.MatchupTestSpec, players: int) -> tuple[int, int]:
         """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
-        least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
+        least = -(-self.games_min // players)
+        most = (self.games_max or row.cap) // players
         if self.games_max is None:
             most = max(least, most)
         elif self.games is None:
@@ -216,7 +217,8 @@ class GameGauntlet:
 
     def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> MatchSeries:
         """The series of matchup `number`, with openings for its maximum number of games."""
-        openings, seed = self.openings(number, opponent.role), self._matchup_seed(number)
+        openings = self.openings(number, opponent.role)
+        seed = self._matchup_seed(number)
         player = with_search(candidate, candidate_in_matchup(candidate.identity, opponent.role))
         return MatchSeries(f"row {number}", player, opponent.agent, self._book, openings, seed, self._hooks)
 
@@ -259,7 +261,8 @@ def join_chunks(chunks: Sequence[distributed.ChunkRange], at_once_max: int) -> t
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
     """
-    found, done = [], 0
+    found = []
+    done = 0
     while some := chunks[done : done + min(at_once_max, max(2, done))]:
         found.append((some[0][0], some[-1][1]))
         done += len(some)
@@ -285,7 +288,8 @@ def build_matchup_result(
     rule: win_rates.MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
 ) -> gauntlet_result.MatchupResult:
     """The result of a finished matchup; blocks[k]: openings with k of P games won by the candidate, [P + 1]."""
-    games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))
+    games = sum(blocks) * (len(blocks) - 1)
+    wins = sum(won * count for won, count in enumerate(blocks))
     low, high = block_win_rate_interval(blocks)
     return gauntlet_result.MatchupResult(
         opponent=rule.opponent,

@@ -143,7 +143,8 @@ def _kelly_fraction(gains: FloatArray, probs: FloatArray) -> float:
         return FRACTION_MAX
     if growth(0.0) <= 0:  # shares that rounding cannot tell apart
         return 0.0
-    low, high = 0.0, FRACTION_MAX
+    low = 0.0
+    high = FRACTION_MAX
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         low, high = (middle, high) if growth(middle) > 0 else (low, middle)

@@ -83,7 +83,8 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
     except RulesError as error:
         raise StorageError(f"the result against {matchup.opponent} has an invalid test: {error}") from None
     low, high = block_win_rate_interval(matchup.blocks)
-    recorded, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
+    recorded = (matchup.llr, matchup.low, matchup.high)
+    found = (test.llr(matchup.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, found, strict=True)):
         raise StorageError(
             f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {recorded}, "
@@ -140,7 +141,8 @@ def _compare_ending(row: int, game: StoredGame, ending: MatchGameEnding | None) 
     if ending is None:
         return {row: "it is not over after the last recorded decision"}
     for name in ("winner", "ranks", "reason", "plies"):
-        recorded, reached = getattr(game, name), getattr(ending, name)
+        recorded = getattr(game, name)
+        reached = getattr(ending, name)
         if recorded != reached:
             return {row: f"{name} {recorded} recorded, {reached} reached"}
     return {}

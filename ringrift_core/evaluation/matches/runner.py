@@ -205,8 +205,12 @@ class MatchInProgress:
 
 def game_endings(batch: GameBatch, rotations: Sequence[int]) -> list[MatchGameEnding]:
     """The endings of finished games; the rotation of each game maps its agents to players."""
-    seat_ranks, winners, reasons = batch.ranks(), batch.winner, batch.reasons()
-    agents, plies, players = batch.agent_of_seat, batch.plies, batch.variant.players
+    seat_ranks = batch.ranks()
+    winners = batch.winner
+    reasons = batch.reasons()
+    agents = batch.agent_of_seat
+    plies = batch.plies
+    players = batch.variant.players
     endings = []
     for row, rotation in enumerate(rotations):
         seated = [(int(agent) - 1 + rotation) % players for agent in agents[row]]

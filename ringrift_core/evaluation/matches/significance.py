@@ -67,7 +67,8 @@ def compare_across_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> Elo
     """
     if len(seeds) < 2:
         return _build_comparison(seeds, 0.0, 1.0)
-    games, players = count_games(seeds[0]), len(seeds[0]) - 1
+    games = count_games(seeds[0])
+    players = len(seeds[0]) - 1
     shares = [count_wins(counts) / games for counts in seeds]
     mean = fmean(shares)
     effect = max(1.0, variance(shares) * games / (mean * (1 - mean))) if 0 < mean < 1 else players
@@ -98,7 +99,9 @@ def _bonferroni_confidence(variants: int) -> float:
 
 
 def _build_comparison(matches: Sequence[BlockCounts], low: float, high: float) -> EloComparison:
-    players, games, wins = len(matches[0]) - 1, sum(map(count_games, matches)), sum(map(count_wins, matches))
+    players = len(matches[0]) - 1
+    games = sum(map(count_games, matches))
+    wins = sum(map(count_wins, matches))
 
     def to_elo(share: float) -> float | None:
         return round(win_rate_to_elo(share, players), 1) if SHARE_MIN < share < 1 - SHARE_MIN else None

@@ -99,7 +99,8 @@ def win_rate_and_games(blocks: Sequence[int]) -> tuple[float, int]:
 
 def can_stop_early(blocks: Sequence[int]) -> bool:
     """Whether more games are unlikely to change the verdict: the first net is behind, or far ahead."""
-    players, (share, games) = len(blocks) - 1, win_rate_and_games(blocks)
+    players = len(blocks) - 1
+    share, games = win_rate_and_games(blocks)
     return not 1 / players <= share < significant_win_rate(players, games, design_effect(blocks), EARLY_WIN_Z)
 
 
@@ -115,7 +116,8 @@ def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[
     A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.
     """
     yield net
-    own, other = net.evaluator, rival.evaluator
+    own = net.evaluator
+    other = rival.evaluator
     if not isinstance(own, NetEvaluator) or not isinstance(other, NetEvaluator) or own.dtype == other.dtype:
         return
     if choose_safe_dtype(own.net, own.device, other.dtype) == other.dtype:

@@ -57,7 +57,8 @@ class AxisScale:
 
     def to_px(self, value: float) -> float:
         """Position of a value, px."""
-        low, high = self._log_transform(self.low), self._log_transform(self.high)
+        low = self._log_transform(self.low)
+        high = self._log_transform(self.high)
         return self.start + (self.end - self.start) * (self._log_transform(value) - low) / (high - low)
 
     def ticks(self) -> list[float]:
@@ -110,7 +111,8 @@ def axis_from_zero(values: Sequence[float], start: float, end: float) -> AxisSca
 
 def padded_axis(values: Sequence[float], start: float, end: float, padding: float) -> AxisScale:
     """A linear axis with `padding` (a share of the range of values) below the least and above the greatest value."""
-    low, high = min(values), max(values)
+    low = min(values)
+    high = max(values)
     spare = (high - low) * padding or 1.0
     return AxisScale(low - spare, high + spare, start, end)
 
@@ -142,7 +144,8 @@ def format_compact(value: float) -> str:
 
 def _x_scale(curve: LearningCurve) -> AxisScale:
     places = [point.x for point in curve.points]
-    start, end = LEFT_PX + INSET_PX, RIGHT_PX - INSET_PX
+    start = LEFT_PX + INSET_PX
+    end = RIGHT_PX - INSET_PX
     by_version = curve.axis is CurveXAxis.VERSION
     return padded_axis(places, start, end, 0.0) if by_version else axis_from_zero(places, start, end)
 
@@ -155,7 +158,8 @@ def _subheading(curve: LearningCurve) -> str:
 
 
 def _draw_legend(curve: LearningCurve) -> list[str]:
-    parts, x = [], LEFT_PX
+    parts = []
+    x = LEFT_PX
     for number in _played_reference_indices(curve):
         games = [share.games for point in curve.points if (share := point.shares[number])]
         many = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"

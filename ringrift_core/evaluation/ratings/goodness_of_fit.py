@@ -71,7 +71,8 @@ def _sum_by_lineup(games: _FinishPlaceArrays, ratings: FittedRatings) -> _Lineup
     """Sum up first places by lineup; copies of an agent share one cell."""
     members, lineup = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
     rows, players = games.agents.shape
-    every, counts = np.arange(rows), games.counts[:, None]
+    every = np.arange(rows)
+    counts = games.counts[:, None]
     own = (games.agents[:, :, None] == members[lineup][:, None, :]).astype(np.float64)  # the cell of each seat
     sums = ratings.strengths.agents[games.agents] + ratings.strengths.seats
     odds = np.exp(sums - sums.max(axis=1, keepdims=True))
@@ -125,7 +126,8 @@ def _fisher_information(
     """Fisher information of the first places in the used lineups, [agents + players, agents + players]."""
     players = lineups.members.shape[1]
     number = agents + players
-    covariance, slopes = lineups.covariance[used], lineups.slopes[used]
+    covariance = lineups.covariance[used]
+    slopes = lineups.slopes[used]
     agent = np.where(lineups.members[used] == NOBODY, 0, lineups.members[used])  # empty cells add 0
     seat = np.broadcast_to(agents + np.arange(players), agent.shape)
     information = np.zeros(number * number)

@@ -70,7 +70,8 @@ class FittedRatings:
 
     def ratings(self) -> list[Rating]:
         """The ratings of all agents, best first; equal ones are sorted by id."""
-        played, won = self.tally.games_by_agent(), self.tally.wins_by_agent()
+        played = self.tally.games_by_agent()
+        won = self.tally.wins_by_agent()
         ratings = []
         for number, agent in enumerate(self.agents):
             elo, se = self._elo_relative_to(number, self._anchor_weights())
@@ -88,7 +89,8 @@ class FittedRatings:
 
     def seats(self) -> list[tuple[float, float]]:
         """For each starting seat, its advantage over the mean of the seats and the standard error of that, in Elo."""
-        agents, players = len(self.agents), self.tally.key.players
+        agents = len(self.agents)
+        players = self.tally.key.players
         found = []
         for seat in range(players):
             contrast = np.zeros(agents + players)

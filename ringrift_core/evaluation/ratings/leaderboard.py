@@ -79,7 +79,8 @@ def build_leaderboard(tally: GameTally) -> Leaderboard:
 
 def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
     """The leaderboard as `ringrift tournament --json` prints it (docs/reference/cli.md)."""
-    tally, fit = board.tally, board.consistency
+    tally = board.tally
+    fit = board.consistency
     return {
         "game": str(tally.key),
         "games": tally.games,
@@ -126,7 +127,8 @@ def format_leaderboard(board: Leaderboard) -> str:
         f"{'':>4}  {'agent':{width}}  {'sims':>6}  {'elo':>6}  {'±95 %':>6}  {'games':>7}  {'wins':>7}",
     ]
     for row, name in zip(board.rows, names, strict=True):
-        rating, margin = row.rating, row.rating.confidence_half_width
+        rating = row.rating
+        margin = row.rating.confidence_half_width
         sims = "-" if row.agent.sims is None else row.agent.sims
         mark = "" if rating.link is AnchorConnectivity.MEASURED else f"  {rating.link.value}"
         lines.append(

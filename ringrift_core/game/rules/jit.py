@@ -83,7 +83,8 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
     """
 
     def wrap(function: F) -> F:
-        name, folder = function.__name__, Path(function.__code__.co_filename).parent
+        name = function.__name__
+        folder = Path(function.__code__.co_filename).parent
         if name in ENTRIES:
             raise ValueError(f"there is an entry {name} already, in {ENTRIES[name].folder}; choose another name")
         compiled = create_entry_dispatcher(function, parallel=parallel)

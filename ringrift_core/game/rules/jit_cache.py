@@ -85,7 +85,8 @@ LOCATOR = f"{KernelCacheLocator.__module__}.{KernelCacheLocator.__name__}"
 def open_disk_cache(function: Callable[..., Any], folder: Path) -> KernelDiskCache:
     """The files of an entry that `folder` defines."""
     before = numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES
-    numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES = str(cache_folder(folder)), LOCATOR
+    numba_config.CACHE_DIR = str(cache_folder(folder))
+    numba_config.CACHE_LOCATOR_CLASSES = LOCATOR
     try:
         return KernelDiskCache(function)
     finally:
@@ -102,7 +103,8 @@ def sources_digest(folder: Path) -> str:
 
 def target_cpu_signature() -> tuple[str, str, str]:
     """What machine code is made for: the system, the CPU and its features; NUMBA_CPU_... choose both."""
-    name, features = numba_config.CPU_NAME, numba_config.CPU_FEATURES
+    name = numba_config.CPU_NAME
+    features = numba_config.CPU_FEATURES
     return (
         llvmlite.binding.get_process_triple(),
         llvmlite.binding.get_host_cpu_name() if name is None else name,

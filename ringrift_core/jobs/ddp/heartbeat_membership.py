@@ -68,7 +68,9 @@ class HelperHeartbeatThread(Thread):
         self.generation: GroupGeneration | None = None  # None until the host has responded
         self.key = ""  # of its registration
         self.seen_generation = status.generation
-        self._endpoint, self._seed, self._status = endpoint, seed, status
+        self._endpoint = endpoint
+        self._seed = seed
+        self._status = status
         self._heard_at = monotonic()
         self._leaving = Event()
         self.start()

@@ -28,14 +28,20 @@ class DdpHelperSupervisor:
         self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
     ) -> None:
         """`path` is the file of the spec; TrainingError if either machine is outside the trusted network."""
-        self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
+        self._path = path
+        self._spec = spec
+        self._group = group
+        self._processes = processes
+        self._control = control
         self._endpoint = read_host_endpoint(group)
         self._on_gpu = False
         require_interface(group.network, group.preferred)
 
     def run(self) -> int:
         """Return the exit code. A trial step comes first, so a machine that cannot train never interrupts the run."""
-        spec, group, control = self._spec, self._group, self._control
+        spec = self._spec
+        group = self._group
+        control = self._control
         if (code := run_local_ranks(self._path, self._processes, control, self._forward_device_report)) or control():
             return code
         status = messages.HelperHeartbeat(
@@ -77,7 +83,8 @@ class DdpHelperSupervisor:
 
     def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: messages.GroupGeneration) -> None:
         """Run the ranks of one generation; TrainingError if this machine makes it fail."""
-        machines, node_rank = 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
+        machines = 1 + len(generation.helpers)
+        node_rank = 1 + generation.helpers.index(host.key)
         rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)
         current_at = monotonic()
         interface = require_interface(self._group.network, self._group.preferred)

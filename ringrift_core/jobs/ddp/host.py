@@ -38,7 +38,11 @@ class DdpHostSupervisor:
         self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
     ) -> None:
         """`path` is the file of the spec."""
-        self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
+        self._path = path
+        self._spec = spec
+        self._group = group
+        self._processes = processes
+        self._control = control
         self._interface = require_interface(group.network, group.preferred)
         self._membership = GroupMembership(self._interface, spec.seed)
         self._on_gpu = False
@@ -46,13 +50,16 @@ class DdpHostSupervisor:
         self._members: tuple[str, ...] = ()  # the helpers of the present launch
         self._waiting_since: float | None = None  # of helpers that are ready, but not members
         self._failures = 0
-        self._solo_speed, self._group_speed = StepRate(), StepRate()
+        self._solo_speed = StepRate()
+        self._group_speed = StepRate()
         self._launched_at = self._startup_s = self._remaining_s = 0.0
 
     def run(self) -> int:
         """Train to the end or until the job is stopped; returns the exit code."""
         while not self._control():
-            self._launched_at, self._startup_s, self._waiting_since = monotonic(), 0.0, None
+            self._launched_at = monotonic()
+            self._startup_s = 0.0
+            self._waiting_since = None
             code = self._train_together() if self._members else self._train_alone()
             if code is not None:
                 return code
@@ -82,7 +89,8 @@ class DdpHostSupervisor:
         path = self._group.folder / RANK_SPEC
         make_folder(path.parent)
         write_atomic(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
-        self._group_speed, failure = StepRate(), ""
+        self._group_speed = StepRate()
+        failure = ""
         rendezvous = Rendezvous(machines=1 + len(self._members))
         try:
             with TorchrunProcess(path, self._processes, self._require_same_interface(), rendezvous) as launch:
@@ -122,8 +130,10 @@ class DdpHostSupervisor:
 
     def _disband_group(self, failure: str) -> None:
         """Wait until each member has ended its ranks or is gone."""
-        membership, deadline = self._membership, monotonic() + 2 * LOST_S
-        members, self._members = self._members, ()
+        membership = self._membership
+        deadline = monotonic() + 2 * LOST_S
+        members = self._members
+        self._members = ()
         membership.publish_generation()
         if failure and not self._control():
             self._control.emit({"event": "group_failed", "reason": failure})
@@ -198,7 +208,8 @@ class DdpHostSupervisor:
         return () if (out / CANDIDATE_FILE).exists() else ready
 
     def _drop_unusable_helpers(self) -> None:
-        membership, ranks = self._membership, self._processes
+        membership = self._membership
+        ranks = self._processes
         membership.read_heartbeats()
         for key, status in [*membership.helpers.items()]:
             if status.has_left:

@@ -26,7 +26,8 @@ class StepRateReporter:
         if now - self._since >= REPORT_EVERY_S:
             elapsed_s = now - self._since
             self._report(SPEED_EVENT, timed_steps=self._steps, seconds=elapsed_s, remaining_steps=remaining_steps)
-            self._since, self._steps = now, 0
+            self._since = now
+            self._steps = 0
 
 
 @dataclass(slots=True)

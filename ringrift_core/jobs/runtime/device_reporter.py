@@ -29,7 +29,8 @@ class DeviceReporter:
         may_compile: bool = True,
     ) -> None:
         """`evaluators` without a net compute on no device and are never reported."""
-        self._stopped, self._emit = stopped, emit
+        self._stopped = stopped
+        self._emit = emit
         self._evaluators = [it for it in evaluators if it is not None]
         self._to_compile: list[NamedEvaluator] = []
         self._compile_at = monotonic() + COMPILE_AFTER_S if may_compile else inf

@@ -90,7 +90,8 @@ class GpuPriorityLease:
 
     def release(self) -> None:
         """End the lease at once."""
-        self._stepped_at, self._renew_at = None, 0.0
+        self._stepped_at = None
+        self._renew_at = 0.0
         if self._path is not None and not self._is_read_only:
             with suppress(OSError):  # it expires anyway
                 self._path.unlink()
@@ -138,7 +139,8 @@ class SelfplayPauser:
 def _claim_selfplay_slot() -> Iterator[int]:
     """Number this process among the selfplay on its GPU; one that gets no lock is outside every quota."""
     for slot in range(PROCESSES_MAX):
-        path, lock = gpu_lease_path(f"{SLOT}{slot}"), None
+        path = gpu_lease_path(f"{SLOT}{slot}")
+        lock = None
         with suppress(OSError):
             lock = None if path is None else _try_lock(path)
         if lock is not None:
@@ -167,7 +169,8 @@ class GpuYieldThrottle:
 
     def __init__(self, stopped: Callable[[], bool]) -> None:
         self._stopped = stopped
-        self._training, self._quiet = GpuPriorityLease(), GpuPriorityLease(QUIET)
+        self._training = GpuPriorityLease()
+        self._quiet = GpuPriorityLease(QUIET)
         self._lock_path = gpu_lease_path(TURN)
         self._lock: IO[bytes] | None = None
         self._resumed_at: float | None = None

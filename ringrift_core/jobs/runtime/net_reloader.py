@@ -44,7 +44,8 @@ class NetReloader:
                 logger.warning("the next net cannot be loaded, so %s keeps playing: %s", current.name, error)
             self._failed_model, self._retry_at = model, monotonic() + RETRY_S
             return None
-        self.model, self._failed_model = model, ""
+        self.model = model
+        self._failed_model = ""
         return evaluator
 
     def _read_link_target(self) -> str:
@@ -67,7 +68,8 @@ def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: s
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
     loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # so nothing is measured
-    before, after = current.evaluator, loaded.evaluator
+    before = current.evaluator
+    after = loaded.evaluator
     if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
         raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {current.name} is not a net")
     try:

@@ -31,7 +31,8 @@ class SelfplayProcessQuota:
         self._steps += 1
         if self._steps >= WINDOW_STEPS and (elapsed_s := now - self._window_at) >= WINDOW_S:
             self._adjust_quota(elapsed_s)
-            self._window_at, self._steps = now, 0
+            self._window_at = now
+            self._steps = 0
 
     def _adjust_quota(self, elapsed_s: float) -> None:
         step_s = elapsed_s / self._steps

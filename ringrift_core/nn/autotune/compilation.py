@@ -29,7 +29,8 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
         return
     precision = evaluator.precision
     plain = TunedSettings(precision, 1, 0.0)  # for batches of any size
-    net, device = evaluator.net, evaluator.device
+    net = evaluator.net
+    device = evaluator.device
     toolchain = describe_triton_tools()
     cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {toolchain}"
     with background_heartbeat(beat):

@@ -62,7 +62,8 @@ def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
-    positions, precisions = random_positions(net, batches[-1]), supported_precisions(device)
+    positions = random_positions(net, batches[-1])
+    precisions = supported_precisions(device)
     timings: list[TunedSettings] = []
 
     def time_batches(precision: str) -> list[TunedSettings]:

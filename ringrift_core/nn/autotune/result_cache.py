@@ -79,7 +79,8 @@ def load_or_measure(
     `meanwhile` is used instead of waiting. It is also stored before measuring, and stays if that ends the process.
     """
     folder = cache_dir() / "tuning"
-    path, started = folder / f"{short_digest(key)}.json", monotonic()
+    path = folder / f"{short_digest(key)}.json"
+    started = monotonic()
     with ExitStack() as stack:
         lock = _open_lock(folder / f"{short_digest(_unique_device_name(device))}.lock", stack)
         while True:

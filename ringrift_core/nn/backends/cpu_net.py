@@ -28,10 +28,12 @@ class CpuNet:
         """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
         self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
-        board, matrices = Board.of(net.key.board_type), packing.PackedMatrices()
+        board = Board.of(net.key.board_type)
+        matrices = packing.PackedMatrices()
         blocks, biases = packing.pack_residual_blocks(net, matrices)
         self._policy = pack_policy_head(net, board, matrices)
-        weights, table = torch.cat(matrices.parts), packing.cell_embedding_table(net)
+        weights = torch.cat(matrices.parts)
+        table = packing.cell_embedding_table(net)
         pairs = packing.list_neighbour_taps(board)
         neighbours = packing.pack_neighbour_taps(pairs, net)
         self._trunk = packing.pack_trunk(net, table, weights, blocks, biases, neighbours)
@@ -40,7 +42,8 @@ class CpuNet:
 
     def __call__(self, inputs: NetInputs) -> NetOutputs:
         """Evaluate positions, without score and ownership."""
-        net, count = self._net, len(inputs.counts)
+        net = self._net
+        count = len(inputs.counts)
         vector = net.stem.encode_globals(inputs.globals)
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
@@ -90,6 +93,7 @@ def build_logit_index(policy: PolicyHead, board: Board) -> packing.Array:
     special = index[first[ActionKind.SPECIAL] :]
     special[:, CELL], special[:, PLANE] = board.cell_count, np.arange(len(special))
     rays = index[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
-    rays[:, CELL], rays[:, PLANE] = policy.ray_from.numpy(), policy.planes
+    rays[:, CELL] = policy.ray_from.numpy()
+    rays[:, PLANE] = policy.planes
     rays[:, LANDING], rays[:, BIAS] = policy.ray_to.numpy(), policy.ray_bias.numpy()
     return index

@@ -32,7 +32,8 @@ class CpuTrainingNet(nn.Module):
 
     def forward(self, inputs: NetInputs, *, auxiliary: bool = False) -> NetOutputs:
         """Evaluate positions, as the net does."""
-        net, matrices = self.net, packing.PackedMatrices()
+        net = self.net
+        matrices = packing.PackedMatrices()
         vector = net.stem.encode_globals(inputs.globals)
         _, biases = packing.pack_residual_blocks(net, matrices)
         weights = packing.cell_embedding_table(net), torch.cat(matrices.parts), biases
@@ -99,7 +100,8 @@ class TrunkLayout:
 
     def gradient_scratch(self) -> trunk_backprop.GradScratch:
         """Scratch memory of a gradient."""
-        cells, channels = self.net.grid.cells, packing.padded_channels(self.net)
+        cells = self.net.grid.cells
+        channels = packing.padded_channels(self.net)
         rows = dict.fromkeys(("x", "active", "hidden", "inputs", "outputs"), cells)
         rows |= {"pooled": 2, "of_pooled": 2, "shift": 1}
         arrays: dict[str, Any] = {name: packing.aligned_zeros(count, channels * LANES) for name, count in rows.items()}
@@ -118,7 +120,8 @@ class TrunkAutogradFunction(torch.autograd.Function):
         table, matrices, biases = weights
         trunk: Any = packing.pack_trunk(layout.net, table, matrices, layout.blocks, biases, layout.neighbours)
         saved = layout.activation_buffer(-(-len(cells) // LANES))
-        seen, channels = cells.numpy(), packing.padded_channels(layout.net)
+        seen = cells.numpy()
+        channels = packing.padded_channels(layout.net)
         moved = shift.detach().numpy()
         out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (layout.net.grid.cells, 2))
 
@@ -127,14 +130,16 @@ class TrunkAutogradFunction(torch.autograd.Function):
             trunk_backprop.trunk_forward(trunk, packing.allocate_scratch(layout.net), *arrays)
 
         split_batch_over_threads(work, len(saved))
-        context.layout, context.activations = layout, saved
+        context.layout = layout
+        context.activations = saved
         context.save_for_backward(cells, *weights)
         return torch.from_numpy(out).view(len(cells), -1, channels), torch.from_numpy(pooled)
 
     @staticmethod
     def backward(context: Any, out: Tensor, pooled: Tensor) -> tuple[Tensor | None, ...]:  # noqa: ANN401
         """The gradients of shift, table, matrices and biases."""
-        layout, saved = context.layout, context.activations
+        layout = context.layout
+        saved = context.activations
         cells, table, matrices, biases = context.saved_tensors
         transposed = layout.transpose_weights(matrices.detach())
         trunk: Any = packing.pack_trunk(layout.net, table, transposed, layout.blocks, biases, layout.reverse_neighbours)

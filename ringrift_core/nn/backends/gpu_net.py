@@ -33,7 +33,8 @@ class GpuNet:
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
         """`compiled`: torch.compile fuses operations; the first call can take minutes (compiled_trunk.py)."""
         self.computed_on = ""  # UUID of the GPU that held the first result
-        self._device, self._pinned = device, device.type == "cuda"
+        self._device = device
+        self._pinned = device.type == "cuda"
         self._module: Any = torch.get_device_module(device)
         # in the memory format of the inputs; otherwise each convolution would convert its weights
         self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)  # type: ignore[call-overload]

@@ -23,7 +23,8 @@ def pack_arrays(arrays: Mapping[str, npt.NDArray[Any]], *, pinned: bool) -> Tens
 
 def unpack_tensors(block: Tensor, arrays: Mapping[str, npt.NDArray[Any]]) -> dict[str, Tensor]:
     """Tensors that share the memory of a block made by `pack_arrays`, on any device: one for each of `arrays`."""
-    tensors, first = {}, 0
+    tensors = {}
+    first = 0
     for name, array in arrays.items():
         part = block[first : first + array.nbytes]
         tensors[name] = part.view(torch.from_numpy(array).dtype).view(array.shape)

@@ -31,7 +31,8 @@ class PackedMatrices:
         weight = weight.reshape(*weight.shape[:2], -1)
         weight = F.pad(weight, (0, 0, 0, 0, 0, -len(weight) % OUTPUTS))
         parts = weight.view(-1, OUTPUTS, *weight.shape[1:]).permute(0, 3, 2, 1).flatten()
-        start, self._count = self._count, self._count + len(parts)
+        start = self._count
+        self._count = self._count + len(parts)
         self.parts.append(parts)
         return start
 
@@ -68,7 +69,8 @@ def pack_residual_blocks(net: Net, matrices: PackedMatrices) -> tuple[Array, Ten
     biases: list[Tensor] = []
     for block in net.blocks:
         assert isinstance(block, ResidualBlock)
-        pool, bias = block.pool, block.first.bias
+        pool = block.pool
+        bias = block.first.bias
         assert bias is not None and block.second.bias is not None  # noqa: PT018 - for the type checker
         first, second = (matrices.add(pad_channels(net, conv.weight, 0, 1)) for conv in (block.first, block.second))
         pool_offset = NONE if pool is None else matrices.add(pad_channels(net, pool.weight, 0, 1))
@@ -101,7 +103,8 @@ def pack_trunk(
 
 def allocate_scratch(net: Net, planes: int = 0) -> Scratch:
     """Scratch memory of a forward pass, with that many numbers for the planes of a cell."""
-    cells, size = net.grid.cells, padded_channels(net) * LANES
+    cells = net.grid.cells
+    size = padded_channels(net) * LANES
     shapes: dict[str, tuple[int, ...]] = {
         "x": (cells, size),
         "active": (cells, size),
@@ -116,7 +119,9 @@ def allocate_scratch(net: Net, planes: int = 0) -> Scratch:
 
 def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> Int8Trunk:
     """The blocks of a net in int8, given the neighbours of its cells; without matrices unless they are `used`."""
-    channels, cells, taps = padded_channels(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
+    channels = padded_channels(net)
+    cells = len(pairs)
+    taps = sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
     weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
     whole, scales, input_scales = quantize_weights(pad_channels(net, weights, 1, 2))

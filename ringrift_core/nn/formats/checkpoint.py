@@ -150,7 +150,8 @@ def _reraise_as_memory_error(path: Path) -> Iterator[None]:
 
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
-    kind, damage = file_types.describe_wrong_file_type(content), None
+    kind = file_types.describe_wrong_file_type(content)
+    damage = None
     if kind is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
@@ -190,7 +191,8 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
     mark = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
     if not (version := checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, mark)):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
-    data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
+    data = np.frombuffer(content, np.uint8, offset=offset).copy()
+    weights = {}
     try:
         for name, entry in header.items():
             if entry["dtype"] != "F32":
@@ -207,7 +209,8 @@ def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> No
     """Once a node has read the whole file, others trust its comment."""
     if checkpoint_metadata.read_zip_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
-    comment, fields = checkpoint_metadata.parse_zip_comment(content), checkpoint_metadata.FIELDS
+    comment = checkpoint_metadata.parse_zip_comment(content)
+    fields = checkpoint_metadata.FIELDS
     if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in fields})):
         raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 

@@ -51,7 +51,9 @@ class OnnxGraphBuilder:
 @torch.no_grad()
 def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     """The net as a model with the inputs `cells` and `globals`, and the outputs `logits` and `chances`."""
-    graph, grid, board = OnnxGraphBuilder(), net.grid, Board.of(net.key.board_type)
+    graph = OnnxGraphBuilder()
+    grid = net.grid
+    board = Board.of(net.key.board_type)
     vector = _add_global_features(graph, net.stem)
     x = _add_cells_to_grid(graph, _add_stem(graph, net.stem, vector), grid)
     for block in net.blocks:
@@ -141,7 +143,8 @@ def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: 
 
 def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
     """`logits` for all ids; those of lines and regions are the part of a single cell."""
-    first, landing_row = board.actions.first, head.planes + RAY_WIDTH
+    first = board.actions.first
+    landing_row = head.planes + RAY_WIDTH
     planes = graph.add_node("Flatten", graph.linear(cells, head.out, slice(head.planes)))
     source = graph.linear(cells, head.out, slice(head.planes, landing_row))
     landing = graph.add_node("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])

@@ -14,7 +14,8 @@ from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]
 Single: Any = types.float32  # with Python's numbers all would be computed in 64 bits
-ZERO, ONE = Single(0), Single(1)
+ZERO = Single(0)
+ONE = Single(1)
 
 # ---- columns of `blocks`: where the matrices of a block begin ----
 FIRST = 0

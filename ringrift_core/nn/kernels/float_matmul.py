@@ -18,9 +18,12 @@ LANES = 32 if HAS_WIDE_REGISTERS else 16  # positions that are computed at once
 OUTPUTS = 8 if HAS_WIDE_REGISTERS else 4  # sums per position that are computed at once
 TILE = LANES * OUTPUTS
 
-FLOAT, LONG, INT = ir.FloatType(), ir.IntType(64), ir.IntType(32)
+FLOAT = ir.FloatType()
+LONG = ir.IntType(64)
+INT = ir.IntType(32)
 VECTOR = ir.VectorType(FLOAT, LANES)
-UNDEFINED, SPLAT_MASK = VECTOR(ir.Undefined), ir.VectorType(INT, LANES)([0] * LANES)
+UNDEFINED = VECTOR(ir.Undefined)
+SPLAT_MASK = ir.VectorType(INT, LANES)([0] * LANES)
 
 Value: TypeAlias = Any  # a type, number or array of numba or LLVM, which have no types for Python
 

@@ -50,10 +50,12 @@ def compute_policy_planes(n: TrunkWeightArrays, p: PolicyHeadArrays, w: Scratch)
 def action_logit(p: PolicyHeadArrays, w: Scratch, lane: int, action: int) -> float:
     """The logit of an id, as if it were about one cell."""
     read = p.ids[action]
-    source, plane = w.planes[read[at.CELL]], read[at.PLANE]
+    source = w.planes[read[at.CELL]]
+    plane = read[at.PLANE]
     if read[at.LANDING] == at.NONE:
         return source[plane * LANES + lane]
-    landing, product = w.planes[read[at.LANDING]], 0.0
+    landing = w.planes[read[at.LANDING]]
+    product = 0.0
     for i in range(plane, plane + VECTOR):
         product += source[i * LANES + lane] * landing[(i + VECTOR) * LANES + lane]
     return p.reach[read[at.BIAS]] + product * SCALE
@@ -64,7 +66,8 @@ def mean_logit_over_cells(
     p: PolicyHeadArrays, w: Scratch, lane: int, action: int, member_of: Words, cells: Words, first: int
 ) -> tuple[float, int]:
     """The mean of the plane of an id over its cells, which begin at number `first`, and their number."""
-    total, member = 0.0, first
+    total = 0.0
+    member = first
     while member < len(cells) and member_of[member] == member_of[first]:
         total += w.planes[cells[member]][p.ids[action][at.PLANE] * LANES + lane]
         member += 1
@@ -80,7 +83,8 @@ def run_forward_pass(
 
     `shift` [k][channels] is what the globals add to each cell, offsets [k + 1] where the ids of each position begin.
     """
-    member, channels = 0, len(w.turned) // LANES
+    member = 0
+    channels = len(w.turned) // LANES
     for start in range(0, len(cells), LANES):
         count = min(LANES, len(cells) - start)
         if len(r.matrices):

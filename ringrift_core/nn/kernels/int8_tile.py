@@ -17,8 +17,10 @@ QUAD = 4  # bytes in a word; they belong to adjacent input channels
 CELLS, CHANNELS = OUTPUTS, LANES  # of a tile, whose sums fill as many registers as those of `matmul_tile`
 WORDS = 16 if HAS_WIDE_REGISTERS else 8  # in a register
 
-SUMS, FLOATS = ir.VectorType(INT, WORDS), ir.VectorType(FLOAT, WORDS)
-SHORTS, BYTES = ir.VectorType(ir.IntType(16), 2 * WORDS), ir.VectorType(ir.IntType(8), QUAD * WORDS)
+SUMS = ir.VectorType(INT, WORDS)
+FLOATS = ir.VectorType(FLOAT, WORDS)
+SHORTS = ir.VectorType(ir.IntType(16), 2 * WORDS)
+BYTES = ir.VectorType(ir.IntType(8), QUAD * WORDS)
 FEATURES = {*target_cpu_signature()[2].split(","), *(["+avx2"] if target_cpu_signature()[1] == "x86-64-v3" else [])}
 
 
@@ -37,7 +39,8 @@ def convolve_tile(
             context.make_array(signature.args[at])(context, builder, arguments[at]) for at in range(6)
         )
         channels, adds = arguments[6:]
-        taps, quads = builder.extract_value(around.shape, 0), builder.udiv(channels, LONG(QUAD))
+        taps = builder.extract_value(around.shape, 0)
+        quads = builder.udiv(channels, LONG(QUAD))
 
         def pointer(kind: Value, array: Value, row: Value, width: Value, column: Value) -> Value:
             index = builder.add(builder.mul(row, width), column)
@@ -87,6 +90,7 @@ def emit_int8_dot_product(builder: Value, total: Value, values: Value, weights: 
     if not HAS_WIDE_REGISTERS and "+avx2" in FEATURES:
         return in_two_steps("avx2.pmadd.ub.sw", "avx2.pmadd.wd")
     for byte in range(QUAD):  # slower than floats, which the tuning finds out
-        up, down = SUMS([8 * byte] * WORDS), SUMS([8 * (QUAD - 1)] * WORDS)
+        up = SUMS([8 * byte] * WORDS)
+        down = SUMS([8 * (QUAD - 1)] * WORDS)
         total = builder.add(total, builder.mul(*(builder.ashr(builder.shl(it, up), down) for it in (values, weights))))
     return total

@@ -24,15 +24,20 @@ from ringrift_core.nn.kernels.simd_rows import add_rectified_row, copy_row, maxi
 from ringrift_core.nn.kernels.trunk import embed_cell
 
 Word: Any = types.int32
-HALF, TOP, NAN = Single(0.5), Single(BYTE_MAX), Single("nan")
+HALF = Single(0.5)
+TOP = Single(BYTE_MAX)
+NAN = Single("nan")
 LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
 
 
 @kernel
 def add_pooling_bias(r: Int8Trunk, block: int, cells: int) -> None:
     """Add to the shift what a block reads from the mean and the largest value of relu(x)."""
-    shift, pooled, channels = r.shift, r.pooled, len(r.shift)
-    mean, largest = pooled[:channels], pooled[channels:]
+    shift = r.shift
+    pooled = r.pooled
+    channels = len(r.shift)
+    mean = pooled[:channels]
+    largest = pooled[channels:]
     for i in range(len(pooled)):
         pooled[i] = ZERO
     for cell in range(cells):
@@ -52,7 +57,9 @@ def quantization_scale(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays 
 
     Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
     """
-    bits, top, is_broken = x.view(Word), Word(LEAST_BITS), False
+    bits = x.view(Word)
+    top = Word(LEAST_BITS)
+    is_broken = False
     for i in range(len(x)):
         top = max(top, bits[i])
         is_broken |= x[i] != x[i]
@@ -64,7 +71,9 @@ def quantization_scale(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays 
 @kernel
 def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool) -> None:
     """Set `out` to the shift and a convolution of relu(x), or add them to it."""
-    channels, scaled, rounded = len(r.shift), r.scaled, r.rounded
+    channels = len(r.shift)
+    scaled = r.scaled
+    rounded = r.rounded
     copy_row(scaled, x)
     for first in range(0, len(x), channels):
         multiply_row(scaled[first:], r.input_scales[number])
@@ -75,7 +84,9 @@ def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool)
     for i in range(channels):
         r.scale[i] = r.weight_scales[number][i] / gain
     for first in range(0, channels, CHANNELS):  # outside, so that these weights stay in the nearest cache
-        matrix, scale, shift = r.matrices[(number * channels + first) // CHANNELS], r.scale[first:], r.shift[first:]
+        matrix = r.matrices[(number * channels + first) // CHANNELS]
+        scale = r.scale[first:]
+        shift = r.shift[first:]
         for tile in range(len(r.around)):
             target = out[tile * CELLS * channels + first :]
             convolve_tile(target, rounded, r.around[tile], matrix, scale, shift, channels, adds)
@@ -85,7 +96,8 @@ def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool)
 def run_int8_block(n: TrunkWeightArrays, r: Int8Trunk, block: int, cells: int) -> None:
     """Add to x the residual of a block."""
     for step in range(2):
-        number, is_second = 2 * block + step, step == 1
+        number = 2 * block + step
+        is_second = step == 1
         for i in range(len(r.shift)):
             r.shift[i] = n.biases[number][i * LANES]
         if not is_second and n.blocks[block][at.POOL] != at.NONE:
@@ -97,7 +109,8 @@ def run_int8_block(n: TrunkWeightArrays, r: Int8Trunk, block: int, cells: int) -
 @kernel
 def run_int8_trunk(n: TrunkWeightArrays, r: Int8Trunk, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
     """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
-    cells, channels = len(out), len(shift)
+    cells = len(out)
+    channels = len(shift)
     for cell in range(cells):
         embed_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
     for block in range(len(n.blocks)):

@@ -16,7 +16,8 @@ from ringrift_core.nn.kernels.arrays import Floats
 from ringrift_core.nn.kernels.float_matmul import FLOAT, INT, LANES, LONG, OUTPUTS, VECTOR, Value
 
 SIDE = OUTPUTS  # of the squares that are transposed in registers; a power of two that divides LANES
-ROW, ORDER = ir.VectorType(FLOAT, SIDE), ir.VectorType(INT, SIDE)
+ROW = ir.VectorType(FLOAT, SIDE)
+ORDER = ir.VectorType(INT, SIDE)
 INTERLEAVED = [number for it in range(SIDE) for number in (it, SIDE + it)]  # the elements of two rows, in turn
 
 

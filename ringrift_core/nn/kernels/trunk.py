@@ -31,7 +31,8 @@ def relu(x: FloatRows, active: FloatRows) -> None:
 @kernel
 def mean_max_pool(x: FloatRows, pooled: FloatRows) -> None:
     """Mean and largest value over the cells; x is not negative."""
-    mean, largest = pooled[0], pooled[1]
+    mean = pooled[0]
+    largest = pooled[1]
     for i in range(len(mean)):
         mean[i] = 0.0
         largest[i] = 0.0
@@ -58,7 +59,8 @@ def convolve(n: TrunkWeightArrays, x: FloatRows, matrix: int, shift: Floats, out
         for i in range(len(shift)):
             target[i] = shift[i] + (target[i] if adds else ZERO)
         for pair in range(n.first[cell], n.first[cell + 1]):
-            offset, tap = n.seen[pair][0], n.seen[pair][1]
+            offset = n.seen[pair][0]
+            tap = n.seen[pair][1]
             for part in range(channels // OUTPUTS):  # inside, so that the neighbour stays in the nearest cache
                 first = matrix + (part * at.TAPS + tap) * channels * OUTPUTS
                 matmul_tile(target, part * TILE, x, offset, n.matrices, first, channels)
@@ -69,7 +71,8 @@ def run_residual_block(
     n: TrunkWeightArrays, block: int, w: Scratch, x: FloatRows, active: FloatRows, hidden: FloatRows
 ) -> None:
     """Add to x the residual that a block computes from `active`, which is relu(x)."""
-    matrices, bias = n.blocks[block], n.biases[2 * block]
+    matrices = n.blocks[block]
+    bias = n.biases[2 * block]
     copy_row(w.shift, bias)
     if matrices[at.POOL] != at.NONE:
         mean_max_pool(active, w.pooled)

@@ -64,7 +64,8 @@ def trunk_forward(
 ) -> None:
     """Write the output [k][cell][channel] of the trunk and its pooled features [k][2][channel]."""
     for group in range(len(saved)):
-        start, steps = group * LANES, saved[group]
+        start = group * LANES
+        steps = saved[group]
         count = min(LANES, len(cells) - start)
         run_stem(n, w, cells, shift, start, count)
         for block in range(len(n.blocks)):
@@ -111,7 +112,8 @@ def transpose_panels(x: FloatRows, width: int, out: FloatRows) -> None:
 def relu_backward(gradient: FloatRows, active: FloatRows) -> None:
     """Set the gradient to zero where ReLU has cut off the activation."""
     for row in range(len(gradient)):
-        source, target = active[row], gradient[row]
+        source = active[row]
+        target = gradient[row]
         for i in range(len(source)):
             target[i] = target[i] if source[i] > ZERO else ZERO
 
@@ -126,7 +128,9 @@ def add_bias_gradient(gradient: FloatRows, bias: Floats) -> None:
 @kernel
 def pool_backward(active: FloatRows, pooled: FloatRows, gradient: FloatRows, ties: Floats, out: FloatRows) -> None:
     """Add to `out` the gradient of active, given that of its mean and largest value; equal largest values share it."""
-    mean, largest, top = gradient[0], gradient[1], pooled[1]
+    mean = gradient[0]
+    largest = gradient[1]
+    top = pooled[1]
     for i in range(len(ties)):
         ties[i] = 0.0
     for cell in range(len(active)):
@@ -137,7 +141,8 @@ def pool_backward(active: FloatRows, pooled: FloatRows, gradient: FloatRows, tie
         ties[i] = largest[i] / ties[i]
         mean[i] /= len(active)
     for cell in range(len(active)):
-        source, target = active[cell], out[cell]
+        source = active[cell]
+        target = out[cell]
         for i in range(len(ties)):
             target[i] += mean[i] + (ties[i] if source[i] == top[i] else ZERO)
 
@@ -149,7 +154,8 @@ def add_outer_product(s: GradScratch, x: int, grad: int, inputs: int, out: Float
     for part in range(inputs // OUTPUTS):
         for other in range(parts):
             tile = start + (part * parts + other) * TILE
-            ours, theirs = grad + other * LANES * LANES, x + part * LANES * OUTPUTS
+            ours = grad + other * LANES * LANES
+            theirs = x + part * LANES * OUTPUTS
             matmul_tile(out, tile, s.outputs, ours, s.inputs, theirs, LANES)
 
 
@@ -163,7 +169,8 @@ def add_conv_gradient(
     channels = len(s.turned) // LANES
     for cell in range(len(x)):
         for pair in range(t.first[cell], t.first[cell + 1]):
-            offset, tap = t.seen[pair][0], t.seen[pair][1]
+            offset = t.seen[pair][0]
+            tap = t.seen[pair][1]
             add_outer_product(s, cell * channels * LANES, offset, channels, out, start + tap * channels**2)
 
 
@@ -178,7 +185,9 @@ def block_backward(
     biases: FloatRows,
 ) -> None:
     """Turn the gradient of x after a block into that before it; add those of its weights to `out` and `biases`."""
-    matrices, channels, shift = t.blocks[block], len(s.turned) // LANES, s.shift[0]
+    matrices = t.blocks[block]
+    channels = len(s.turned) // LANES
+    shift = s.shift[0]
     add_bias_gradient(s.x, biases[2 * block + 1])
     add_conv_gradient(t, s, hidden, s.x, out, matrices[at.SECOND])
     convolve(t, s.x, matrices[at.SECOND], s.nothing, s.hidden, False)
@@ -214,7 +223,8 @@ def stem_backward(
     for cell in range(len(s.x)):
         transpose(s.turned, s.x[cell], channels, LANES)
         for lane in range(count):
-            seen, row = cells[start + lane], s.turned[lane * channels : (lane + 1) * channels]
+            seen = cells[start + lane]
+            row = s.turned[lane * channels : (lane + 1) * channels]
             add_row(shift[start + lane], row)
             for field in range(len(t.fields)):
                 value = min(seen[field * len(s.x) + cell], t.fields[field][1])
@@ -243,6 +253,7 @@ def trunk_backward(
         relu_backward(s.x, saved[group][steps])
         for behind in range(1, len(t.blocks) + 1):
             block = len(t.blocks) - behind
-            active, hidden = saved[group][2 * block], saved[group][2 * block + 1]
+            active = saved[group][2 * block]
+            hidden = saved[group][2 * block + 1]
             block_backward(t, s, block, active, hidden, matrices, biases)
         stem_backward(t, s, cells, start, count, table, shift)

@@ -33,7 +33,8 @@ RUN_MEMO = COMPONENT_MEMO + (2 << MEMO_BITS)
 TABLE_WORDS = RUN_MEMO + (2 << MEMO_BITS)
 
 WORD_MASK = (1 << CELLS) - 1
-INT64, FALSE = ir.IntType(64), ir.IntType(1)(0)
+INT64 = ir.IntType(64)
+FALSE = ir.IntType(1)(0)
 
 
 def define_intrinsic(interpreted: Callable[[int], int], emit: Callable[[Any, Any], Any]) -> Callable[[int], int]:

@@ -148,7 +148,8 @@ def probe_hash_table(graph: Graph, state_hash: int, turn: int) -> int:
 def prepare_node(graph: Graph, state_hash: int) -> int:
     """Fill in the next free node, whose state is written already; `add_node` makes it part of the graph."""
     node = graph.slot[NODES]
-    s, row = graph.states[node], graph.node[node]
+    s = graph.states[node]
+    row = graph.node[node]
     row[HASH] = state_hash
     row[TURN] = s[at.TURN]
     row[AGENT] = s[at.AGENT + s[at.PLAYER]] - 1
@@ -160,7 +161,8 @@ def prepare_node(graph: Graph, state_hash: int) -> int:
 @kernel
 def add_node(graph: Graph, legal: Words, count: int) -> None:
     """Add the prepared node, with these legal decisions."""
-    row, first = graph.node[graph.slot[NODES]], graph.slot[CHOICES]
+    row = graph.node[graph.slot[NODES]]
+    first = graph.slot[CHOICES]
     row[FIRST_CHOICE] = first
     row[CHOICE_COUNT] = count
     for i in range(count):
@@ -192,7 +194,8 @@ def move_best_choice_to_front(graph: Graph, node: int) -> None:
         highest = graph.priors[first]
         for choice in range(first + 1, graph.node[node][FIRST_CHOICE] + graph.node[node][CHOICE_COUNT]):
             if graph.priors[choice] > highest:
-                best, highest = choice, graph.priors[choice]
+                best = choice
+                highest = graph.priors[choice]
         swap_choices(graph, first, best)
 
 

@@ -22,7 +22,8 @@ RECENT_NODES = 8
 @kernel
 def prefetch_child(g: Table, graph: Graph, shared: CrossSlotArrays, parent: int, spare: int) -> int:
     """Put the position after a node's next choice into a spare node; its number of decisions, or 0 if not needed."""
-    row, choice = graph.node[parent], gr.next_unexpanded_choice(graph, parent)
+    row = graph.node[parent]
+    choice = gr.next_unexpanded_choice(graph, parent)
     if choice <= row[gr.PREFETCHED] or row[gr.WINNER] != at.NONE:
         return 0
     row[gr.PREFETCHED] = choice
@@ -47,7 +48,9 @@ def collect_leaves(
         run_until_cache_miss(g, graph, shared, p)
         if graph.slot[WAITING] == 0:
             continue
-        first, leaf, depth = slots[i] * len(graph.node), graph.slot[NODES] - 1, graph.slot[gr.DEPTH]
+        first = slots[i] * len(graph.node)
+        leaf = graph.slot[NODES] - 1
+        depth = graph.slot[gr.DEPTH]
         spare = leaf + 1
         for j in range(depth + min(RECENT_NODES, leaf - ROOT)):  # the nodes above the leaf, then the newest ones
             if spare > leaf + prefetch:
@@ -57,7 +60,8 @@ def collect_leaves(
             if count > 0:
                 append_leaf(first + spare, shared.legal, count, k, ids, leaves, offsets)
                 shared.counters[EVALUATED] += 1
-                k, spare = k + 1, spare + 1
+                k = k + 1
+                spare = spare + 1
         row = graph.node[leaf]
         append_leaf(first + leaf, graph.ids[row[gr.FIRST_CHOICE] :], row[gr.CHOICE_COUNT], k, ids, leaves, offsets)
         k += 1

@@ -70,7 +70,9 @@ def try_prove_root_win(g: Table, graph: Graph, shared: CrossSlotArrays, wanted: 
     """If the mover can win within the turn, prove the root, and give an edge to each decision that keeps the win."""
     if not try_prove_node_win(g, graph, shared, ROOT, wanted):
         return
-    row, before, s = graph.node[ROOT], graph.states[ROOT], graph.states[graph.slot[NODES]]
+    row = graph.node[ROOT]
+    before = graph.states[ROOT]
+    s = graph.states[graph.slot[NODES]]
     for choice in range(row[gr.FIRST_CHOICE], row[gr.FIRST_CHOICE] + row[gr.CHOICE_COUNT]):
         if step_within_turn(g, before, s, shared.solver.scratch, shared.legal, graph.ids[choice]) > 0:
             seat = s[at.PLAYER] if solve_turn(g, s, shared.solver, row[gr.EFFORT]) == WIN else 0

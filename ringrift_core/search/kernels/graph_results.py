@@ -38,7 +38,9 @@ def unvisited_action_value(graph: Graph) -> float:
     while edge != at.NONE:
         visits, _, value, _ = edge_statistics(graph, edge, agent)
         prior = graph.priors[legal_index(graph, edge)]
-        total, mass, weighted = total + visits, mass + prior, weighted + prior * value
+        total = total + visits
+        mass = mass + prior
+        weighted = weighted + prior * value
         edge = graph.edge[edge][gr.PREVIOUS]
     return (graph.stat[ROOT][gr.VALUE + agent] + (total * weighted / mass if total > 0 else 0.0)) / (1 + total)
 
@@ -50,14 +52,17 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
     The target is the policy times exp(target_weight * advantage). The weight does not grow with the visits, so deeper
     searches converge on one target. Proven wins take all of it, and proven losses none.
     """
-    agent, winner = graph.node[ROOT][gr.AGENT], graph.node[ROOT][gr.WINNER]
-    baseline, weight = unvisited_action_value(graph), p.target_weight / value_std_dev(graph, ROOT)
+    agent = graph.node[ROOT][gr.AGENT]
+    winner = graph.node[ROOT][gr.WINNER]
+    baseline = unvisited_action_value(graph)
+    weight = p.target_weight / value_std_dev(graph, ROOT)
     for i in range(len(target)):
         target[i] = graph.priors[i] if winner == at.NONE else 0.0
     mass = 0.0
     edge = graph.node[ROOT][gr.LAST_EDGE]
     while edge != at.NONE:
-        i, child = legal_index(graph, edge), graph.edge[edge][gr.CHILD]
+        i = legal_index(graph, edge)
+        child = graph.edge[edge][gr.CHILD]
         visits[i], _, value, is_lost = edge_statistics(graph, edge, agent)
         if winner == at.NONE:
             exponent = weight * (value - baseline) * visits[i] / (visits[i] + 1)
@@ -99,7 +104,8 @@ def read_results(
     """Write the fields of `RootResults` for finished slots; `visits` and `values` must be zero before."""
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
-        first, end = offsets[i], offsets[i + 1]
+        first = offsets[i]
+        end = offsets[i + 1]
         for j in range(end - first):
             ids[first + j] = graph.ids[j]
         write_policy_target(graph, p, targets[first:end], visits[first:end], values[i])

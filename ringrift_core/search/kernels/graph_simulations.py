@@ -65,7 +65,9 @@ def init_noisy_root_choices(graph: Graph, logits: Floats) -> None:
 def apply_leaf_evaluation(graph: Graph, p: PuctParameters, logits: Floats, values: Floats) -> None:
     """Give the newest node its logits and its values by seat, and finish the simulation."""
     node = graph.slot[NODES] - 1
-    s, row, stat = graph.states[node], graph.node[node], graph.stat[node]
+    s = graph.states[node]
+    row = graph.node[node]
+    stat = graph.stat[node]
     for column in range(gr.STAT_COLUMNS):
         stat[column] = 0.0
     for seat in range(s[at.SEATS]):

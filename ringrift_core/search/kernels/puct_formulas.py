@@ -35,7 +35,9 @@ def summarize_edges(graph: Graph, node: int) -> tuple[int, int, float, float]:
         if is_lost:
             lost_mass += prior
         else:
-            count, most, mass = count + 1, max(most, visits), mass + prior
+            count = count + 1
+            most = max(most, visits)
+            mass = mass + prior
         edge = graph.edge[edge][gr.PREVIOUS]
     return count, most, mass, lost_mass
 
@@ -48,7 +50,8 @@ def select_edge(graph: Graph, p: PuctParameters, node: int) -> int:
     std_dev = value_std_dev(graph, node)
     remaining_mass = max(1 - lost_mass, mass, 1e-4)
     exploration = p.c_puct * std_dev * math.sqrt(row[gr.VISITS]) / remaining_mass
-    chosen, highest = at.NONE, -math.inf
+    chosen = at.NONE
+    highest = -math.inf
     if row[gr.EDGE_COUNT] < row[gr.CHOICE_COUNT]:
         if count == 0 or (node == ROOT and count < min(ROOT_WIDTH_MAX, p.root_width * graph.slot[BUDGET])):
             return at.NONE
@@ -60,7 +63,8 @@ def select_edge(graph: Graph, p: PuctParameters, node: int) -> int:
         visits, prior, value, is_lost = edge_statistics(graph, edge, row[gr.AGENT])
         score = value + exploration * prior / (1 + visits)
         if score >= highest and (count == 0 or not is_lost):
-            chosen, highest = edge, score
+            chosen = edge
+            highest = score
         edge = graph.edge[edge][gr.PREVIOUS]
     return chosen
 
@@ -76,7 +80,8 @@ def select_final_edge(graph: Graph, p: PuctParameters, node: int) -> int:
     if count == 0 and row[gr.EDGE_COUNT] < row[gr.CHOICE_COUNT]:
         return at.NONE
     margin = p.lcb_weight * value_std_dev(graph, node)
-    chosen, highest = at.NONE, -math.inf
+    chosen = at.NONE
+    highest = -math.inf
     edge = row[gr.LAST_EDGE]
     while edge != at.NONE:
         visits, prior, value, is_lost = edge_statistics(graph, edge, row[gr.AGENT])
@@ -89,7 +94,8 @@ def select_final_edge(graph: Graph, p: PuctParameters, node: int) -> int:
         else:
             score = value - margin / math.sqrt(max(1, visits))
         if score >= highest:
-            chosen, highest = edge, score
+            chosen = edge
+            highest = score
         edge = graph.edge[edge][gr.PREVIOUS]
     return chosen
 
@@ -121,7 +127,8 @@ def update_node_value(graph: Graph, node: int) -> None:
     if winner != at.NONE:
         gr.mark_proven_win(graph, node, winner)
         return
-    row, stat = graph.node[node], graph.stat[node]
+    row = graph.node[node]
+    stat = graph.stat[node]
     total = 1.0
     for agent in range(AGENTS_MAX):
         stat[gr.MEAN + agent] = stat[gr.VALUE + agent]

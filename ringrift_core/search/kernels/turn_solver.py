@@ -42,7 +42,9 @@ ARGUMENTS["solver"] = types.NamedTuple(
 @kernel
 def solve_with_full_rules(g: Table, s: Words, solver: SolverArrays, lowest_id: int, positions: int) -> int:
     """Try the ways to finish the turn that start with `lowest_id` or a higher decision, depth first."""
-    path, lists, untried = solver.path, solver.lists, solver.untried
+    path = solver.path
+    lists = solver.lists
+    untried = solver.untried
     verdict = NO_WIN
     depth = 0
     untried[0] = list_legal(g, s, solver.scratch, lists[0])

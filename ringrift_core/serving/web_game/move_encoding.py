@@ -31,7 +31,9 @@ ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": 
 
 def encode_move(position: Position, ids: Ids, caller: WebCallerKind = WebCallerKind.SERVER) -> Move:
     """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
-    board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(ids[0])
+    board = position.board
+    seat = position.fields[at.PLAYER]
+    action = position.board.decode(ids[0])
     match action.kind:
         case ActionKind.PLACE:
             move = Move("place_ring", seat, encode_cell(board, action.cell))
@@ -72,7 +74,9 @@ def _encode_cells(board: Board, cells: Iterable[int]) -> tuple[Point, ...]:
 
 
 def _encode_stack_move(position: Position, decision: int) -> Move:
-    board, seat, target = position.board, position.fields[at.PLAYER], position.capture_target(decision)
+    board = position.board
+    seat = position.fields[at.PLAYER]
+    target = position.capture_target(decision)
     source, landing = _encode_cells(board, board.actions.ray_endpoints(decision))
     if target is None:
         return Move("move_stack", seat, landing, source)
@@ -81,7 +85,8 @@ def _encode_stack_move(position: Position, decision: int) -> Move:
 
 
 def _encode_slide(position: Position, ids: Ids) -> Move:
-    board, last = position.board, position.board.decode(ids[-1])
+    board = position.board
+    last = position.board.decode(ids[-1])
     source, landing = board.actions.ray_endpoints(ids[0])
     move = Move(
         "recovery_slide",
@@ -101,10 +106,14 @@ def _encode_slide(position: Position, ids: Ids) -> Move:
 
 
 def _encode_line(position: Position, decision: int) -> Move:
-    board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(decision)
-    (x, y), (dx, dy) = board.cells[action.cell], board.axes[action.number]
+    board = position.board
+    seat = position.fields[at.PLAYER]
+    action = position.board.decode(decision)
+    x, y = board.cells[action.cell]
+    dx, dy = board.axes[action.number]
     while position.fields[at.CODE + board.index.get((x - dx, y - dy), board.cell_count)] == seat:
-        x, y = x - dx, y - dy
+        x = x - dx
+        y = y - dy
     sign = -1 if board.shape.hexagonal and dx == 0 else 1
     points = _encode_cells(board, position.line_cells(board.index[x, y], action.number, whole=True)[::sign])
     lines = (MarkerLine(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
@@ -116,7 +125,8 @@ def _encode_line(position: Position, decision: int) -> Move:
 
 def _encode_elimination(position: Position, decision: int) -> Move:
     cell = position.board.decode(decision).cell
-    point, rings = encode_cell(position.board, cell), rings_at(position.board, position.state, cell)
+    point = encode_cell(position.board, cell)
+    rings = rings_at(position.board, position.state, cell)
     context = ELIMINATION_CONTEXTS[format_ply(position, (decision,)).split()[0]]
     return Move(
         "eliminate_rings_from_stack" if context else "forced_elimination",
@@ -128,9 +138,11 @@ def _encode_elimination(position: Position, decision: int) -> Move:
 
 
 def _encode_region(position: Position, decision: int) -> Move:
-    board, seat = position.board, position.fields[at.PLAYER]
+    board = position.board
+    seat = position.fields[at.PLAYER]
     first, *rest = position.region_cells(decision)
-    cells, unvisited = [first], set(rest)
+    cells = [first]
+    unvisited = set(rest)
     for cell in cells:  # breadth first: the list is also the queue
         x, y = board.cells[cell]
         for dx, dy in HEX_DIRS if board.shape.hexagonal else SQUARE_FLOOD_ORDER:

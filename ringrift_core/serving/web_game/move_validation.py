@@ -16,7 +16,9 @@ def find_violation(state: GameState, move: Move) -> str | None:
         return "the game is over"
     if move.player != state.current_player:
         return f"seat {state.current_player} is to move, not seat {move.player}"
-    position, required, details = build_position(state), _move_comparison_key(move), _stated_move_details(move)
+    position = build_position(state)
+    required = _move_comparison_key(move)
+    details = _stated_move_details(move)
     for ids in iter_legal_plies(position):
         legal = encode_move(position, ids)
         if _move_comparison_key(legal) == required and details.items() <= _stated_move_details(legal).items():

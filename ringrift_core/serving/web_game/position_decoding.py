@@ -21,7 +21,8 @@ PASSIVE_PREFIXES = ("no_", "skip_", "swap_")
 
 def build_position(state: GameState) -> Position:
     """The position of an active game, with at least one legal decision; RulesError if our engine cannot hold it."""
-    board, players = Board.of(state.board_type), len(state.players)
+    board = Board.of(state.board_type)
+    players = len(state.players)
     options = state.rules_options or RulesOptions()
     if state.is_over:
         raise RulesError("the game is over")
@@ -91,7 +92,9 @@ def _write_board(position: Position, state: GameState) -> None:
 
 
 def _restore_mid_turn_state(position: Position, state: GameState) -> None:
-    vector, phase, turn = position.state, position.fields[at.PHASE], current_turn_moves(state)
+    vector = position.state
+    phase = position.fields[at.PHASE]
+    turn = current_turn_moves(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
@@ -119,7 +122,8 @@ def _defer_territory_win(position: Position) -> None:
 
     Lowering the counters by the difference makes the search and the net see the leader's true distance to a win.
     """
-    board, territory = position.board, state_vector.seat_values(position.state, at.TERRITORY)
+    board = position.board
+    territory = state_vector.seat_values(position.state, at.TERRITORY)
     minimum = board.territory_to_win(len(territory))
     if max(territory) >= minimum:
         difference = board.territory_to_win(2) - minimum

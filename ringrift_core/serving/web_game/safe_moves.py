@@ -12,7 +12,8 @@ SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, e
 
 def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claimed_region: bool = False) -> list[int]:
     """The legal decisions that the caller offers and can play; empty only in recovery."""
-    legal, phase = position.legal_decisions(), position.fields[at.PHASE]
+    legal = position.legal_decisions()
+    phase = position.fields[at.PHASE]
     actions = position.board.actions
     special = actions.first[ActionKind.SPECIAL]
     if phase == at.PLACEMENT:
@@ -78,7 +79,8 @@ def _filter_placements(legal: list[int], special: int, caller: WebCallerKind) ->
 
 def _is_playable_slide(position: Position, decision: int) -> bool:
     """Whether the first run that the server detects after a slide is a line."""
-    board, needed = position.board, position.fields[at.LINE_LENGTH]
+    board = position.board
+    needed = position.fields[at.LINE_LENGTH]
     source, landing = board.actions.ray_endpoints(decision)
     if position.fields[at.CODE + landing] != at.EMPTY:
         return False
@@ -92,9 +94,12 @@ def _is_playable_slide(position: Position, decision: int) -> bool:
 
 def _count_consecutive_markers(position: Position, start: int, step: tuple[int, int], vacated: int) -> int:
     """The mover's consecutive markers beyond `start` in one direction."""
-    board, (x, y), count = position.board, position.board.cells[start], 0
+    board = position.board
+    x, y = position.board.cells[start]
+    count = 0
     while True:
-        x, y = x + step[0], y + step[1]
+        x = x + step[0]
+        y = y + step[1]
         cell = board.index.get((x, y), board.cell_count)
         if cell == vacated or position.fields[at.CODE + cell] != position.fields[at.PLAYER]:
             return count

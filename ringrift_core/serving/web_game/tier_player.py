@@ -52,7 +52,8 @@ class TierPlayer:
         game = _build_game(position)
         policy = yield from self._run_net(game)
         scores = self._noisy_logits(policy, accepted, rng)
-        ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
+        ranking = sorted(scores, key=scores.__getitem__, reverse=True)
+        count = self.tier.considered
         is_safe = HangingMoveLookahead(position, caller).avoids_hang
         if self.tier.finds_wins and (wins := _winning_decisions(game)):
             ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking

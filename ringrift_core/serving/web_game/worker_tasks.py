@@ -41,7 +41,9 @@ def run_web_task(content: bytes, evaluators: EvaluatorCache) -> Generator[Search
 
 
 def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
-    request, state, caller = task.request, task.request.game_state, task.request.caller
+    request = task.request
+    state = task.request.game_state
+    caller = task.request.caller
     position = build_position(state)
     if request.player_number != state.current_player:
         raise RulesError(f"seat {state.current_player} is to move, not seat {request.player_number}")
@@ -56,7 +58,8 @@ def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
 
 
 def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _TaskSteps:
-    state, seats = task.state, range(1, len(task.state.players) + 1)
+    state = task.state
+    seats = range(1, len(task.state.players) + 1)
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats
         return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))

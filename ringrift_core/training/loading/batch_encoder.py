@@ -30,7 +30,8 @@ class AugmentedBatchEncoder:
     def __init__(self, key: ConfigKey, net_version: int = NET_VERSION) -> None:
         self.net_version = net_version
         start = GameBatch.start(key, 1)
-        self._board, self._variant = start.board, start.variant
+        self._board = start.board
+        self._variant = start.variant
         board = start.board
         self._symmetries = np.array(board.exact_symmetries if net_version == 1 else range(len(board.symmetries)))
         self._encoder = PositionEncoder(board, net_version)

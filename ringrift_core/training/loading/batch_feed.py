@@ -37,7 +37,11 @@ class LoaderPool:
 
     def __init__(self, stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, count: int) -> None:
         """Prepares what follows the stream's cursor; `step` is the number of the next step."""
-        self._stream, self._builder, self._rank, self._step, self._count = stream, builder, rank, step, count
+        self._stream = stream
+        self._builder = builder
+        self._rank = rank
+        self._step = step
+        self._count = count
         self._loaders: list[LoaderProcessHandle] = []
         self._running = ExitStack()
 
@@ -64,9 +68,12 @@ class LoaderPool:
 
     def batches(self) -> Iterator[Batch]:
         """Yield the batches of `SampleStream.batches`, moving the cursor of the stream in the same way."""
-        stream, turn, empty = self._stream, 0, 0
+        stream = self._stream
+        turn = 0
+        empty = 0
         while empty < stream.blocks:
-            loader, start = self._loaders[turn % self._count], stream.cursor
+            loader = self._loaders[turn % self._count]
+            start = stream.cursor
             number = start.batch
             while (slot := loader.wait_for_batch()) >= 0:
                 number += 1
@@ -78,7 +85,8 @@ class LoaderPool:
         raise stream.too_few_samples_error()
 
     def _build_loader_spec(self, number: int) -> LoaderSpec:
-        stream, rank = self._stream, self._rank
+        stream = self._stream
+        rank = self._rank
         return LoaderSpec(
             folders=stream.store.folders,
             window=stream.window,

@@ -246,7 +246,8 @@ def td_value_targets(samples: Samples, root_share: float) -> Float32Array:
     while len(indices):
         values[indices] = following = root_share * values[indices] + (1 - root_share) * following
         has_previous = (indices > 0) & (game[indices - 1] == game[indices])
-        indices, following = indices[has_previous] - 1, following[has_previous]
+        indices = indices[has_previous] - 1
+        following = following[has_previous]
     targets: Float32Array = np.take_along_axis(values, samples.agents, axis=1)
     return targets
 

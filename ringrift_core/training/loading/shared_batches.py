@@ -58,7 +58,8 @@ class BufferLayout:
     @classmethod
     def from_shapes(cls, shapes: Mapping[str, tuple[str, tuple[int, ...]]]) -> Self:
         """A layout for arrays of these types and shapes."""
-        spans, first = {}, 0
+        spans = {}
+        first = 0
         for name, (dtype, shape) in shapes.items():
             spans[name] = span = ArraySpan(dtype, tuple(shape), first)
             first = -(-span.end // ALIGNED_BYTES) * ALIGNED_BYTES
@@ -91,7 +92,8 @@ class SharedBatchBuffer:
 
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
         """Write a batch; returns its size in bytes."""
-        layout, first = BufferLayout.for_arrays(arrays), slot * SLOT_BYTES
+        layout = BufferLayout.for_arrays(arrays)
+        first = slot * SLOT_BYTES
         self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
         for name, span in layout.spans.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
@@ -119,7 +121,8 @@ class SharedBatchBuffer:
         return len(content)
 
     def _write_at(self, first: int, content: bytes | memoryview) -> None:
-        done, content = 0, memoryview(content)
+        done = 0
+        content = memoryview(content)
         while done < len(content):
             done += os.pwrite(self._file, content[done:], first + done)
 

@@ -123,7 +123,8 @@ class ShardScanner:
         if manifest.header.config_key != self._key:
             return None
         if manifest.rules_digest != RULES_DIGEST:
-            theirs, ours = manifest.rules_digest[:16], RULES_DIGEST[:16]
+            theirs = manifest.rules_digest[:16]
+            ours = RULES_DIGEST[:16]
             self.refused[path] = f"played under rules {theirs}, but this version has {ours}"
         elif manifest.counts.samples == 0:
             self.refused[path] = "none of its rows has a policy target"

@@ -122,7 +122,9 @@ class ShardSelector:
 
         Skips those that fail `is_sound`, and those whose games a merged one has taken over.
         """
-        chosen, samples, merged = list[Shard](), 0, set[str]()
+        chosen = list[Shard]()
+        samples = 0
+        merged = set[str]()
         for shard in ordered:
             if shard.sha256[:STEM_DIGITS] in merged or not is_sound(shard):
                 continue

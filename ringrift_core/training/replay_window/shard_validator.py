@@ -32,7 +32,8 @@ class ShardValidator:
         self.duplicates: dict[str, tuple[int, ...]] = {}  # of each fit shard, by digest
         self.refused: dict[str, tuple[str, str]] = {}  # file and reason of the unfit ones, by digest
         self._seen_games: set[str] = set()
-        self._pool, self._cores = pool, cores
+        self._pool = pool
+        self._cores = cores
         self._checks: dict[str, Future[list[str]]] = {}
 
     def iter_validating_ahead(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:

@@ -164,7 +164,8 @@ def build_replay_window(
     refused and listed, with the reason. `age_max` limits the age of the newest shard: data that no longer grows is
     treated as a fault. `past` is that of the parent net. Replaying the games takes most of the time, on all `cores`.
     """
-    scanner, rows_made = ShardScanner(store.folders, key), choice.rows_made
+    scanner = ShardScanner(store.folders, key)
+    rows_made = choice.rows_made
     if not rows_made:
         scanner.read_all_manifests()
         choice = replace(choice, rows_made=sum(it.rows for it in scanner.scanned_shards))
@@ -216,7 +217,8 @@ def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowSha
 
 def _prefer_net_over_heuristic(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
     """The shards that nets have made; then those of the heuristic, if nets have made few samples."""
-    others, samples = list[ScannedShard](), 0
+    others = list[ScannedShard]()
+    samples = 0
     for it in shards:
         if it.manifest.searched_by_net:
             samples += it.rows

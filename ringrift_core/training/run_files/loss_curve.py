@@ -43,5 +43,6 @@ def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
         prefix = "validation_" if entry.get("kind") == "validation" else ""
         numbers = {name: float(it) for name, it in entry.items() if type(it) in {int, float} and isfinite(it)}
         loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in NON_LOSS_FIELDS}
-        speed, rate = numbers.get("rows_per_s"), numbers.get("learning_rate")
+        speed = numbers.get("rows_per_s")
+        rate = numbers.get("learning_rate")
         yield LoggedLosses(entry["step"], numbers.get("at"), loss, speed, rate)

@@ -73,7 +73,8 @@ def unpack_run(path: Path, folder: Path) -> None:
 def _open_checked_archive(path: Path) -> Iterator[ZipFile]:
     """Open an archive that another node may have made: exactly the expected files, none larger than the archive."""
     with _as_storage_errors(path), ZipFile(path) as archive:
-        members, size = archive.infolist(), path.stat().st_size
+        members = archive.infolist()
+        size = path.stat().st_size
         is_complete = sorted(it.filename for it in members) == sorted((HEADER_FILE, *ARCHIVED_FILES))
         is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in members)
         if not is_complete or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:

@@ -15,7 +15,8 @@ SCRATCH_ROWS = REGION_ROWS  # the other steps need fewer
 @kernel
 def flag_all_stacks(g: Table, s: Words, views: Rows, w: Rows, out: Words) -> None:
     """Write the fields LANDING, THREAT and MOBILITY; the first two rows of `w` become the sets of attackers."""
-    stacks, count = w[2], 0
+    stacks = w[2]
+    count = 0
     for cell in range(g[at.CELLS]):
         w[0][cell] = w[1][cell] = 0
         stacks[count] = cell
@@ -33,7 +34,8 @@ def observe_tactics(g: Table, states: Rows, rows: Words, views: Rows, w: Rows, c
     views [directions, cells + 1] and w [SCRATCH_ROWS, cells + 1] are scratch.
     """
     for i in range(len(rows)):
-        s, out = states[rows[i]], cells[i][RAW_FIELDS * g[at.CELLS] :]
+        s = states[rows[i]]
+        out = cells[i][RAW_FIELDS * g[at.CELLS] :]
         for j in range(len(out)):
             out[j] = 0
         compute_ray_views(g, s, views, w[0], w[1])

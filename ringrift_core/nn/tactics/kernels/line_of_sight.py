@@ -12,7 +12,8 @@ BYTE = 0xFF
 FREE = 1  # cells without a stack that are not collapsed
 OWN, FOREIGN = 1 << 8, 1 << 16  # markers among them, except on the last one, which no move can pass
 MOVER_RUN, NEXT_RUN = 1 << 24, 1 << 32  # adjacent markers in a row
-MARKERS, RUNS = OWN + FOREIGN, MOVER_RUN + NEXT_RUN
+MARKERS = OWN + FOREIGN
+RUNS = MOVER_RUN + NEXT_RUN
 CARRY = 128  # adding CARRY - n to a counter sets this bit if the counter is at least n
 
 
@@ -25,19 +26,25 @@ def step_table_offset(g: Table, direction: int) -> int:
 @kernel
 def compute_ray_views(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
     """Write views[direction][cell]; `keep` and `add` are scratch."""
-    cells, axes, mover = g[at.CELLS], g[at.AXES], s[at.PLAYER]
+    cells = g[at.CELLS]
+    axes = g[at.AXES]
+    mover = s[at.PLAYER]
     following = mover % s[at.SEATS] + 1
     for cell in range(cells + 1):
         code = s[at.CODE + cell]
-        is_free, run = code <= at.MARKER_LAST, MOVER_RUN * (code == mover) + NEXT_RUN * (code == following)
+        is_free = code <= at.MARKER_LAST
+        run = MOVER_RUN * (code == mover) + NEXT_RUN * (code == following)
         keep[cell] = is_free * BYTE * (FREE + MARKERS + run)
         add[cell] = is_free * (FREE + run + (code != at.EMPTY) * (OWN if code == mover else FOREIGN))
     for axis in range(axes):
-        forward, backward = views[2 * axis], views[2 * axis + 1]
-        ahead, behind = step_table_offset(g, 2 * axis), step_table_offset(g, 2 * axis + 1)
+        forward = views[2 * axis]
+        backward = views[2 * axis + 1]
+        ahead = step_table_offset(g, 2 * axis)
+        behind = step_table_offset(g, 2 * axis + 1)
         for low in range(cells):
             high = cells - 1 - low
-            after, before = g[ahead + high * axes], g[behind + low * axes]
+            after = g[ahead + high * axes]
+            before = g[behind + low * axes]
             forward[high] = extend_ray_view(forward[after] & keep[after], add[after])
             backward[low] = extend_ray_view(backward[before] & keep[before], add[before])
 
@@ -52,25 +59,30 @@ def extend_ray_view(view: int, counts: int) -> int:
 @kernel
 def flag_sight_and_lines(g: Table, s: Words, views: Rows, low: Words, high: Words, out: Words) -> None:
     """Write the fields SIGHT and LINE; `low` and `high` are scratch for the carries of two thresholds per counter."""
-    cells, length, mover = g[at.CELLS], s[at.LINE_LENGTH], s[at.PLAYER]
+    cells = g[at.CELLS]
+    length = s[at.LINE_LENGTH]
+    mover = s[at.PLAYER]
     following = mover % s[at.SEATS] + 1
     low_bias = (CARRY - 3) * FREE + (CARRY - 1) * MARKERS + (CARRY - length + 2) * RUNS
     high_bias = (CARRY - 5) * FREE + (CARRY - 2) * MARKERS + (CARRY - length + 1) * RUNS
     for cell in range(cells):
         low[cell] = high[cell] = 0
     for axis in range(g[at.AXES]):
-        forward, backward = views[2 * axis], views[2 * axis + 1]
+        forward = views[2 * axis]
+        backward = views[2 * axis + 1]
         for cell in range(cells):
             back = backward[cell]
             joined = forward[cell] + (back & BYTE * RUNS)
             low[cell] |= (joined + low_bias) | (back + low_bias)
             high[cell] |= (joined + high_bias) | (back + high_bias)
-    sight, line = out[f.SIGHT * cells :], out[f.LINE * cells :]
+    sight = out[f.SIGHT * cells :]
+    line = out[f.LINE * cells :]
     for cell in range(cells):
         code = s[at.CODE + cell]
         counters = FREE + MARKERS + MOVER_RUN * (code != mover) + NEXT_RUN * (code != following)
         counters *= code <= at.STACK_LAST
-        few, many = low[cell] // CARRY & counters, high[cell] // CARRY & counters
+        few = low[cell] // CARRY & counters
+        many = high[cell] // CARRY & counters
         sight[cell] = (
             f.OWN_MARKER * (few & OWN != 0)
             | f.OWN_MARKERS * (many & OWN != 0)

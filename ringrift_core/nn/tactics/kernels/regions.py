@@ -46,7 +46,9 @@ def cut_point_flags(g: Table, s: Words, seat: int, content: int) -> int:
     """The flags of a cell that cuts off a piece."""
     if content == 0 or not is_region_claimable(s, content):
         return f.CUT
-    size, rings, seats = content & MASK, content >> BITS & MASK, s[at.SEATS]
+    size = content & MASK
+    rings = content >> BITS & MASK
+    seats = s[at.SEATS]
     by_territory = s[at.TERRITORY + seat] + s[at.MARKERS + seat] + size >= g[at.CELLS] // seats
     by_rings = s[at.ELIMINATED + seat] + rings + 1 >= g[at.RINGS_PER_PLAYER] * (seats + 1) // 3
     gain = f.CUT_LARGE * (size >= LARGE_CELLS) | f.CUT_RINGS * (rings > 0) | f.CUT_WINS * (by_territory | by_rings)
@@ -56,22 +58,34 @@ def cut_point_flags(g: Table, s: Words, seat: int, content: int) -> int:
 @kernel
 def find_articulation_points(g: Table, root: int, w: Rows) -> int:
     """Fill the scratch rows for the region of a cell; returns its size."""
-    key, low, parent, content, detached, order = w[KEY], w[LOW], w[PARENT], w[CONTENT], w[DETACHED], w[ORDER]
-    sides, table, cell, size = g[at.SIDES], g[at.SIDE], root, 1
-    key[root], order[0] = root + (1 << BITS), root
+    key = w[KEY]
+    low = w[LOW]
+    parent = w[PARENT]
+    content = w[CONTENT]
+    detached = w[DETACHED]
+    order = w[ORDER]
+    sides = g[at.SIDES]
+    table = g[at.SIDE]
+    cell = root
+    size = 1
+    key[root] = root + (1 << BITS)
+    order[0] = root
     while True:
         first = table + cell * sides
         last = first + sides - 1  # three from each end cover four or six neighbours without a loop
         lowest = min(key[g[first]], key[g[first + 1]], key[g[first + 2]])
         lowest = min(lowest, key[g[last]], key[g[last - 1]], key[g[last - 2]])
         if lowest <= MASK:
-            parent[lowest], order[size] = cell, lowest
-            cell, size = lowest, size + 1
+            parent[lowest] = cell
+            order[size] = lowest
+            cell = lowest
+            size = size + 1
             key[cell] = cell + (size << BITS)
         elif cell == root:
             return size
         else:
-            above, lowest = parent[cell], min(lowest, low[cell])
+            above = parent[cell]
+            lowest = min(lowest, low[cell])
             low[cell], low[above] = lowest, min(lowest, low[above])
             content[above] += content[cell]
             detached[above] += content[cell] * (lowest >= key[above])
@@ -81,11 +95,17 @@ def find_articulation_points(g: Table, root: int, w: Rows) -> int:
 @kernel
 def flag_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
     """Write the region flags for the markers of a seat to out[cell]."""
-    key, low, content, detached, cells = w[KEY], w[LOW], w[CONTENT], w[DETACHED], g[at.CELLS]
-    key[cells], open_cells = WALL, 0
+    key = w[KEY]
+    low = w[LOW]
+    content = w[CONTENT]
+    detached = w[DETACHED]
+    cells = g[at.CELLS]
+    key[cells] = WALL
+    open_cells = 0
     for cell in range(cells):
         is_wall = (s[at.CODE + cell] == seat) | (s[at.CODE + cell] > at.STACK_LAST)
-        key[cell], low[cell] = cell + WALL * is_wall, WALL
+        key[cell] = cell + WALL * is_wall
+        low[cell] = WALL
         content[cell] = detached[cell] = pack_cell_counts(g, s, cell)
         open_cells += 1 - is_wall
     for root in range(cells):
@@ -96,7 +116,8 @@ def flag_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
         out[root] = flags
         for visit in range(1, size):
             cell = w[ORDER][visit]
-            above, out[cell] = w[PARENT][cell], flags
+            above = w[PARENT][cell]
+            out[cell] = flags
             if low[cell] >= key[above] and content[cell] & MASK < size - 1:
                 rest = content[root] - detached[above]
                 out[above] |= cut_point_flags(g, s, seat, content[cell]) | cut_point_flags(g, s, seat, rest)

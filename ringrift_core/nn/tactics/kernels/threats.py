@@ -33,9 +33,14 @@ def placeable_rings_max(s: Words, side: int) -> int:
 @kernel
 def flag_threats_to_stack(g: Table, s: Words, target: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Add the cells from which the other side could capture a stack to `attackers`, and flag such placements."""
-    axes, mine, threat = g[at.AXES], at.STACK + s[at.PLAYER], out[f.THREAT * g[at.CELLS] :]
-    side, needed = int(s[at.CODE + target] == mine), cap_height(g, s, target)
-    hand, sets, launches = placeable_rings_max(s, side), attackers[side], 0
+    axes = g[at.AXES]
+    mine = at.STACK + s[at.PLAYER]
+    threat = out[f.THREAT * g[at.CELLS] :]
+    side = int(s[at.CODE + target] == mine)
+    needed = cap_height(g, s, target)
+    hand = placeable_rings_max(s, side)
+    sets = attackers[side]
+    launches = 0
     caps = EVERY_CAP & -cap_height_bit(needed, 1)
     for direction in range(2 * axes):
         span = views[direction ^ 1][target] & BYTE  # from an attacker to its farthest landing
@@ -62,31 +67,46 @@ def flag_threats_to_stack(g: Table, s: Words, target: int, views: Rows, attacker
 @kernel
 def flag_stack_moves(g: Table, s: Words, source: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Flag the landings, the targets and the mobility of a stack."""
-    cells, axes, seat = g[at.CELLS], g[at.AXES], s[at.CODE + source] - at.STACK
-    side, tall, capped = int(seat != s[at.PLAYER]), height(g, s, source), cap_height(g, s, source)
-    landing, sets = out[(f.LANDING + side) * cells :], attackers[side]
+    cells = g[at.CELLS]
+    axes = g[at.AXES]
+    seat = s[at.CODE + source] - at.STACK
+    side = int(seat != s[at.PLAYER])
+    tall = height(g, s, source)
+    capped = cap_height(g, s, source)
+    landing = out[(f.LANDING + side) * cells :]
+    sets = attackers[side]
     obliged = s[at.MUST_MOVE] if s[at.PHASE] == at.MOVEMENT else s[at.ACTIVE]
     is_shown = (side == 1) | (obliged == at.NONE) | (obliged == source)
     moves = mobility = 0
     for direction in range(2 * axes):
-        steps, view, cell = step_table_offset(g, direction), views[direction], source
-        flags, distance, markers, needed = f.REACHED, 0, 0, 0
+        steps = step_table_offset(g, direction)
+        view = views[direction]
+        cell = source
+        flags = f.REACHED
+        distance = 0
+        markers = 0
+        needed = 0
         for captured in range(2):
-            start, attacker = cell, cap_height_bit(capped, tall + captured)
+            start = cell
+            attacker = cap_height_bit(capped, tall + captured)
             for _ in range(view[start] & BYTE):
-                cell, distance = g[steps + cell * axes], distance + 1
+                cell = g[steps + cell * axes]
+                distance = distance + 1
                 code = s[at.CODE + cell]
-                can_land, is_marker = distance >= tall, code != at.EMPTY
+                can_land = distance >= tall
+                is_marker = code != at.EMPTY
                 landing[cell] |= (can_land & is_shown) * (flags | f.CAPTURES_NEXT * (sets[cell] & attacker != 0))
                 mobility |= f.CAN_SCORE * (can_land & is_marker)
-                moves, markers = moves + can_land, markers + is_marker
+                moves = moves + can_land
+                markers = markers + is_marker
                 flags |= is_marker * (f.FLIPS << (code == seat)) | f.PASSES_TWO * (markers > 1)
             mobility |= f.CAN_BE_COVERED * ((distance > tall) & (needed <= 1))
             if captured:
                 out[f.THREAT * cells + start] |= (distance >= tall) * f.ATTACKED << side
                 mobility |= (distance >= tall) * f.CAN_CAPTURE
                 break
-            cell, distance = g[steps + cell * axes], distance + 1
+            cell = g[steps + cell * axes]
+            distance = distance + 1
             if s[at.CODE + cell] > at.STACK_LAST or cap_height(g, s, cell) > capped or view[cell] == 0:
                 break
             needed = cap_height(g, s, cell)
