@@ -19,13 +19,15 @@ from managers.state.state_machine import StateMachine
 from p2p.api.admin import pipeline_triggers
 from p2p.api.admin.champions import distribute_champion_handlers, promote_rollback_handlers
 from p2p.api.admin.cluster_settings import SettingsApi, settings_old_leader_errors
+from p2p.api.admin.daemons import daemon_handlers
 from p2p.api.admin.experiments import ExperimentsApi
-from p2p.api.admin.members import access_token_handlers, member_admin_handlers, with_local_self_pause
+from p2p.api.admin.members import member_admin_handlers, with_local_self_pause
 from p2p.api.admin.nets import NetsApi
-from p2p.api.admin.notifications import notify_test_sync_handlers
+from p2p.api.admin.notifications import notify_test_handlers
 from p2p.api.admin.path_translator import NetPathTranslator
-from p2p.api.admin.run_control import halt_and_daemon_handlers
+from p2p.api.admin.run_control import halt_handlers
 from p2p.api.admin.schema_upgrade import schema_upgrade_handlers, schema_version_handlers, upgrade_old_leader_errors
+from p2p.api.admin.tokens import access_token_handlers
 from p2p.api.admin.uploads import UploadsApi
 from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.dashboard_files import dashboard_file_handlers
@@ -37,9 +39,11 @@ from p2p.api.peer.consensus import voter_status_handlers, watch_and_propose_hand
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers, ddp_rendezvous_handlers, diloco_helper_handlers
 from p2p.api.peer.joining import join_handlers, reachability_handlers
 from p2p.api.peer.liveness import gossip_handlers, heartbeat_handlers
+from p2p.api.peer.notifications import notification_sync_handlers
 from p2p.api.port_security import ListenerSecurity
 from p2p.api.probes import livez_readyz_handlers
 from p2p.api.public.champion_provider import NodeChampionProvider
+from p2p.api.public.config import config_handlers
 from p2p.api.public.events import event_handlers
 from p2p.api.public.games import GameLookupApi
 from p2p.api.public.jobs import job_handlers
@@ -49,7 +53,7 @@ from p2p.api.public.logs import LogsApi
 from p2p.api.public.nets import model_handlers
 from p2p.api.public.nodes import NodeRowCache, ResourceUsageApi, node_list_handlers
 from p2p.api.public.play import HumanPlayApi, LessonsReviewsApi
-from p2p.api.public.ratings import elo_and_config_handlers
+from p2p.api.public.ratings import rating_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.request_metrics import RequestMetrics
@@ -196,7 +200,8 @@ class NodeHttpServer:
             **status_handlers(facade, metrics),
             **livez_readyz_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
-            **elo_and_config_handlers(facade, time.monotonic),
+            **config_handlers(facade),
+            **rating_handlers(facade, time.monotonic),
             **node_list_handlers(facade, queries, machines),
             **curves_handlers(facade),
             **job_handlers(facade, queries),
@@ -205,7 +210,8 @@ class NodeHttpServer:
             **model_handlers(facade, queries, node.exchange.peers, time.monotonic),
             **self._uploads.handlers,
             **NetsApi(facade, node.exchange, self._uploads.operations).handlers,
-            **halt_and_daemon_handlers(facade),
+            **halt_handlers(facade),
+            **daemon_handlers(facade),
             **promote_rollback_handlers(facade),
             **distribute_champion_handlers(facade),
             **pipeline_triggers.start_training_handlers(facade),
@@ -213,7 +219,7 @@ class NodeHttpServer:
             **pipeline_triggers.shard_export_handlers(facade, node.exchange.inputs),
             **settings_api.handlers,
             **ExperimentsApi(facade, settings_api).handlers,
-            **notify_test_sync_handlers(self.incidents.notifier),
+            **notify_test_handlers(self.incidents.notifier),
             **access_token_handlers(facade),
             **advice_handlers(facade, self._forwarder.wrap_handler, machines.get_rows),
             **HumanPlayApi(facade, self.play, games).handlers,
@@ -246,6 +252,7 @@ class NodeHttpServer:
             ),
             **heartbeat_handlers(self._facade, Clocks(wall_clock, time.monotonic)),
             **schema_version_handlers(),
+            **notification_sync_handlers(self.incidents.notifier),
             **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),

@@ -23,7 +23,7 @@ from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.ratings import parse_choice_param, parse_game_param
+from p2p.api.query_params import parse_choice_param, parse_game_param
 from p2p.api.schemas import pipeline_triggers
 from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse

@@ -16,7 +16,7 @@ from managers.events.base import EventType, parse_event_type
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor, parse_cursor
 from managers.events.event_router import EventRouter
 from managers.events.transition_text import Importance
-from p2p.api.public.ratings import parse_game_param
+from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.requests import PublishEventRequest
 from p2p.api.schemas.responses import EventsResponse, PublishEventResponse
 from p2p.api.sse_streams import EventStreams

@@ -23,7 +23,7 @@ from managers.state.records.tasks import GauntletTask
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.nets import find_digest_prefix, parse_model_param
-from p2p.api.public.ratings import parse_choice_param, parse_game_param
+from p2p.api.query_params import parse_choice_param, parse_game_param
 from p2p.api.single_flight import SingleFlightCache
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallError

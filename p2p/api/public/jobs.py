@@ -19,15 +19,11 @@ from managers.state.records.run_history import LOSSES
 from managers.state.records.tasks import TrainingOutcome, TrainingTask
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.nets import parse_model_param
-from p2p.api.public.ratings import (
-    build_response_in_thread,
-    parse_choice_param,
-    parse_game_param,
-    run_in_thread,
-)
 from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.api.query_params import parse_choice_param, parse_game_param
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
+from p2p.api.threads import build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError

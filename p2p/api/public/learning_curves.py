@@ -11,7 +11,8 @@ from managers.report.learning import training_curves
 from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.ratings import build_response_in_thread, parse_game_param
+from p2p.api.query_params import parse_game_param
+from p2p.api.threads import build_response_in_thread
 from p2p.transport.server.json_io import Handlers
 from ringrift_core.game.config_key import ConfigKey
 

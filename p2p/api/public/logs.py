@@ -19,10 +19,10 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.public.events import LAST_ID, SSE_CONTENT_TYPE
 from p2p.api.public.jobs import require_job, require_job_node
 from p2p.api.public.nodes import require_member
-from p2p.api.public.ratings import run_in_thread
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.schemas.responses import JobLogResponse, LogTailsResponse, NodeLogResponse
 from p2p.api.sse_streams import EventStreams, write_with_timeout
+from p2p.api.threads import run_in_thread
 from p2p.file_services.log_shipper import rank_log_holders
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response, parse_int_param

@@ -18,14 +18,10 @@ from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.ratings import (
-    ResultCache,
-    build_response_in_thread,
-    parse_game_param,
-    run_in_thread,
-)
 from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.responses import GauntletReportResponse, LineageResponse, ModelsResponse
+from p2p.api.threads import ResultCache, build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import StorageError

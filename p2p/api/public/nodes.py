@@ -40,10 +40,11 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER, Member, NodeTrustOrigin
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
-from p2p.api.public.ratings import build_response_in_thread, parse_choice_param, run_in_thread
 from p2p.api.query_forwarder import PeerQueryForwarder
+from p2p.api.query_params import parse_choice_param
 from p2p.api.schemas.responses import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.single_flight import SingleFlightCache
+from p2p.api.threads import build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
 

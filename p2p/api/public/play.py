@@ -18,7 +18,7 @@ from managers.serving.play_process import PlayProcessClient
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.games import GameLookupApi, json_or_raise, parse_from_ply_param
 from p2p.api.public.nets import resolve_model
-from p2p.api.public.ratings import parse_game_param, run_in_thread
+from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.requests import (
     EmptyBody,
     LessonPliesRequest,
@@ -27,6 +27,7 @@ from p2p.api.schemas.requests import (
     RecordedPositionRef,
     SeatPlayerSpec,
 )
+from p2p.api.threads import run_in_thread
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError

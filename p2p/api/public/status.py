@@ -26,7 +26,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.state_machine import StateMachine
 from p2p.api.node_facade import NodeFacade
 from p2p.api.prometheus_collector import render_metrics
-from p2p.api.public.ratings import parse_choice_param
+from p2p.api.query_params import parse_choice_param
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
 from p2p.api.routes import find_route
 from p2p.api.schemas.responses import HealthResponse

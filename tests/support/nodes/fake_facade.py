@@ -25,8 +25,10 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusals import CommandRefusal, RefusalCode
-from p2p.api.admin.run_control import halt_and_daemon_handlers
+from p2p.api.admin.daemons import daemon_handlers
+from p2p.api.admin.run_control import halt_handlers
 from p2p.api.port_security import ListenerSecurity
+from p2p.api.public.config import config_handlers
 from p2p.api.public.events import event_handlers
 from p2p.api.public.jobs import job_handlers
 from p2p.api.public.learning_curves import curves_handlers
@@ -34,7 +36,7 @@ from p2p.api.public.login_sessions import login_session_handlers
 from p2p.api.public.logs import LogsApi
 from p2p.api.public.nets import model_handlers
 from p2p.api.public.nodes import NodeRowCache, node_list_handlers
-from p2p.api.public.ratings import elo_and_config_handlers
+from p2p.api.public.ratings import rating_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.request_metrics import RequestMetrics
@@ -172,13 +174,15 @@ def build_server_parts(
     elsewhere, machines = PeerQueryForwarder(NODE, door), NodeRowCache(door, lambda: 1000.0)
     handlers = {
         **status_handlers(door, metrics),
-        **elo_and_config_handlers(door, lambda: 1000.0),
+        **config_handlers(door),
+        **rating_handlers(door, lambda: 1000.0),
         **node_list_handlers(door, elsewhere, machines),
         **curves_handlers(door),
         **job_handlers(door, elsewhere),
         **LogsApi(door, elsewhere, streams, LogTailStore(door.folder.log_tails), tuple).handlers,
         **model_handlers(door, elsewhere, door, lambda: 1000.0),
-        **halt_and_daemon_handlers(door),
+        **halt_handlers(door),
+        **daemon_handlers(door),
         **event_handlers(door.journal, router, streams),
         **login_session_handlers(gate, secrets.token_bytes),
         **advice_handlers(door, lambda handler: handler, machines.get_rows),

@@ -8,7 +8,7 @@ import pytest
 from managers.events.event_journal import EventJournal
 from managers.events.transition_events import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
-from p2p.api.public.ratings import ResultCache
+from p2p.api.threads import ResultCache
 from ringrift_core.config.settings_catalog import all_settings
 from ringrift_core.registry.checkpoint_import import admit_net
 from tests.support.builders.cluster_state import GAME, KEY, NODE, digest, rollback, single_node

@@ -1,0 +1,44 @@
+"""Builds responses in threads, from immutable states, so that long lists do not block the event loop."""
+
+import asyncio
+from collections.abc import Callable
+from typing import TypeVar
+
+from aiohttp import web
+from pydantic import BaseModel
+
+from p2p.transport.server.json_io import raw_json_response
+
+CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
+THREAD_S = 30.0  # for a thread to be free and the disk to respond
+
+T = TypeVar("T")
+
+
+class ResultCache:
+    """Caches results for CACHE_TTL_S seconds; concurrent requests for the same one wait for a single computation."""
+
+    def __init__(self, monotonic: Callable[[], float]) -> None:
+        self._monotonic = monotonic
+        self._entries: dict[str, tuple[float, object, object]] = {}
+        self._locks: dict[str, asyncio.Lock] = {}
+
+    async def get_or_compute(self, name: str, make: Callable[[], T], version: object = None) -> T:
+        """The cached result of this `version`, or a new one made in a thread. No name is evicted, so use few."""
+        async with self._locks.setdefault(name, asyncio.Lock()):
+            at, cached_version, result = self._entries.get(name, (-CACHE_TTL_S, None, None))
+            if self._monotonic() - at >= CACHE_TTL_S or cached_version != version:
+                result = await run_in_thread(make)
+                self._entries[name] = (self._monotonic(), version, result)
+            return result  # type: ignore[return-value]
+
+
+async def build_response_in_thread(make: Callable[[], BaseModel]) -> web.Response:
+    """A response with a record that is built and serialized in a thread."""
+    return raw_json_response(await run_in_thread(lambda: make().model_dump_json()))
+
+
+async def run_in_thread(make: Callable[[], T]) -> T:
+    """Call a function in a thread; TimeoutError if it takes more than THREAD_S seconds."""
+    async with asyncio.timeout(THREAD_S):
+        return await asyncio.to_thread(make)
