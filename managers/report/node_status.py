@@ -145,25 +145,34 @@ def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
     status = _status_without_conditions(inputs)
-    seen = inputs.known_nodes
-    gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, seen.gpus, seen.machines)
-    dated = (
-        condition.model_copy(update={"since": condition.since or inputs.condition_since.get(condition.key, inputs.now)})
-        for condition in (*derive_conditions(status), *gpu_conditions)
-    )
-    derived = tuple(escalate_severity(condition, status) for condition in dated)
+    derived = tuple(_derive_dated_conditions(inputs, status))
     conditions = dedupe_conditions((*derived, *inputs.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
-    update: dict[str, object] = {
+    status = status.model_copy(update={"conditions": tuple(conditions)})
+
+    games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
+    if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds without workers
+        games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
+
+    # The released lists are rendered last, so that nothing above can depend on them.
+    notes = (one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES)
+    update = {
+        "games": games,
         "conditions": pick_top_conditions(conditions, status_records.CONDITIONS_MAX),
         "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
-        "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
+        "waits": tuple(map(render_wait_row, inputs.waits[: status_records.WAITS_MAX])),
+        "notes": (*notes, *status.notes),
     }
-    games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
-    if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds
-        games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
-    update["games"] = games
     return status.model_copy(update=update), derived
+
+
+def _derive_dated_conditions(inputs: StatusInputs, status: status_records.NodeStatus) -> Iterator[Condition]:
+    """Yield the derived conditions, each with its start time and with the severity that its age calls for."""
+    nodes = inputs.known_nodes
+    gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, nodes.gpus, nodes.machines)
+    for condition in (*derive_conditions(status, inputs.waits), *gpu_conditions):
+        since = condition.since or inputs.condition_since.get(condition.key, inputs.now)
+        yield escalate_severity(condition.model_copy(update={"since": since}), status)
 
 
 def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatus:
@@ -217,7 +226,7 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         sync_strategy=inputs.settings.exchange.strategy,
         daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
-        waits=tuple(map(render_wait_row, inputs.waits[: status_records.WAITS_MAX])),
+        waits=(),
         findings=(),
         missing=inputs.missing,
         recent=inputs.recent[-status_records.OUTCOMES_MAX :],

@@ -110,9 +110,8 @@ class StatusCache:
         self._made_at = self._began
         self._resume_times = GameResumeTracker()
         self._sampled: tuple[Condition, ...] = ()  # too costly to poll every second
-        self._derived: tuple[Condition, ...] = ()  # from the latest status
         self._forwarded: tuple[Condition, ...] = ()  # by the other members
-        self._node.conditions.add_source(lambda: (*self._sampled, *self._derived))
+        self._node.conditions.add_source(lambda: self._sampled)
         self.status, self.content, _ = _build_and_encode(self._collect_inputs())
         pipeline.consensus.on_applied(self._on_applied)
 
@@ -148,7 +147,7 @@ class StatusCache:
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         problem = self._pipeline.consensus.write_problem
-        own = filter(degrades_health, self._component_conditions())
+        own = filter(degrades_health, self._node.conditions.observed)
         warnings = (condition.summary for condition in pick_top_conditions(own, HEALTH_CONDITIONS_MAX))
         return compute_health(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
 
@@ -156,11 +155,6 @@ class StatusCache:
         """The most important conditions of this node and, on the leader, of the other members."""
         conditions = dedupe_conditions((*self._node.conditions.active, *self._forwarded))
         return pick_top_conditions(conditions, HEALTH_CONDITIONS_MAX)
-
-    def _component_conditions(self) -> Iterator[Condition]:
-        """The registry's conditions, except those that the latest status added: they must not feed the next one."""
-        derived = {(condition.key, condition.severity) for condition in self._derived}
-        return (active for active in self._node.conditions.active if (active.key, active.severity) not in derived)
 
     def _collect_own_conditions(self) -> Iterator[Condition]:
         node = self._node
@@ -184,9 +178,9 @@ class StatusCache:
                 return
             inputs = replace(self._collect_inputs(), before=self.status.games)
             building = asyncio.get_running_loop().run_in_executor(self._executor, _build_and_encode, inputs)
-            self.status, self.content, self._derived = await building
+            self.status, self.content, derived = await building
             self._made_at = began
-            self._node.conditions.refresh()
+            self._node.conditions.set_derived(derived)
             for game in self.status.games:
                 self._samplers[game.game].record(self.status.at, game, self.status.jobs)
 
@@ -244,7 +238,7 @@ class StatusCache:
             clock_apart_s=self._node.clock.machine_ahead_s if isinstance(self._node.clock, SteadyClock) else 0.0,
             services=services,
             waits=self._node.wait_conditions,
-            conditions=(*self._component_conditions(), *self._forwarded),
+            conditions=(*self._node.conditions.observed, *self._forwarded),
             condition_since={condition.key: condition.since for condition in active},
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,

@@ -109,22 +109,6 @@ def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
             yield FindingRow(what=kind, text=text, game=game, advice=advice, node=condition.node)
 
 
-def findings_to_conditions(rows: Iterable[FindingRow], node: str) -> Iterator[Condition]:
-    """The conditions in the status of a `node` of an earlier release, which has only `findings`."""
-    types = {kind: condition_type for condition_type, kind in FINDING_KINDS.items()}
-    for index, row in enumerate(rows):
-        is_file = row.what in CANONICAL
-        yield Condition(
-            type=ConditionType.CHAMPION_NOT_INSTALLED if is_file else types.get(row.what, ConditionType.UNKNOWN),
-            reason=row.what.title() if is_file else "",
-            message=row.text,
-            remedy=row.advice,
-            node=node if is_file else row.node,
-            game=row.game,
-            subject=str(index),
-        )
-
-
 def render_wait_row(condition: Condition) -> WaitReasonRow:
     """The row for a condition of a controller."""
     return WaitReasonRow(

@@ -204,6 +204,8 @@ class ConditionRegistry:
         self._sources: list[ConditionSource] = []
         self._listeners: list[TransitionListener] = []
         self._active: dict[ConditionKey, Condition] = {}
+        self._observed: tuple[Condition, ...] = ()
+        self._derived: tuple[Condition, ...] = ()
 
     def add_source(self, source: ConditionSource) -> None:
         """Add a function that returns the conditions that hold now. It must be quick, do no I/O and not raise."""
@@ -213,9 +215,19 @@ class ConditionRegistry:
         """Add a function that is called with every change. It must be quick and not raise."""
         self._listeners.append(listener)
 
+    def set_derived(self, conditions: Iterable[Condition]) -> None:
+        """Replace the conditions that were derived while building the status, and refresh."""
+        self._derived = tuple(conditions)
+        self.refresh()
+
+    @property
+    def observed(self) -> tuple[Condition, ...]:
+        """The conditions that the sources reported at the latest `refresh`. They are an input of the status."""
+        return self._observed
+
     @property
     def active(self) -> tuple[Condition, ...]:
-        """The conditions as of the latest `refresh`, the most severe first."""
+        """The observed and derived conditions as of the latest `refresh`, the most severe first."""
         return tuple(self._active.values())
 
     @property
@@ -231,11 +243,17 @@ class ConditionRegistry:
         """Poll the sources, call the listeners with what changed, and return the active conditions."""
         now = self._clock()
         previous = self._active
-        current: dict[ConditionKey, Condition] = {}
-        for condition in dedupe_conditions(condition for source in self._sources for condition in source()):
+
+        def with_start_time(condition: Condition) -> Condition:
             since = previous.get(condition.key, condition).since
-            current[condition.key] = condition.model_copy(update={"since": now if since is None else since})
+            return condition.model_copy(update={"since": now if since is None else since})
+
+        polled = dedupe_conditions(condition for source in self._sources for condition in source())
+        self._observed = tuple(map(with_start_time, polled))
+        derived = map(with_start_time, self._derived)
+        current = {condition.key: condition for condition in dedupe_conditions((*derived, *self._observed))}
         self._active = current
+
         changes = [ConditionChange(old, is_active=False, at=now) for key, old in previous.items() if key not in current]
         changes += [
             ConditionChange(new, is_active=True, at=now)

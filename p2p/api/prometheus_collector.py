@@ -13,11 +13,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from managers.cluster.gpu_efficiency import WasteCause
-from managers.report.diagnostics.advice import MEMBER_ROW, build_advice_rows
-from managers.report.diagnostics.problems import has_majority, unschedulable_nodes
+from managers.report.diagnostics.advice import MEMBER_ROW, count_advice_kinds
+from managers.report.diagnostics.problems import has_majority, own_conditions, unschedulable_nodes
 from managers.report.learning.listings import rated_digests
 from managers.report.status_lists import CANONICAL
 from managers.report.status_records import GameStatus, NodeStatus
+from managers.runtime.condition import ConditionType
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
@@ -31,7 +32,7 @@ ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
-PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/advice.py begin
+PROBLEM_KINDS = (  # the kinds of advice that the `troubles` metric counts
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
     *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
     MEMBER_ROW,
@@ -152,8 +153,8 @@ class NodeMetricsCollector:
         yield labeled_gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
         is_idle = ((it.node, it.node in idle) for it in members)
         yield labeled_gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
-        problems = [it.id for it in build_advice_rows(status)]
-        counts = ((kind, sum(it.startswith(kind) for it in problems)) for kind in PROBLEM_KINDS)
+        rows_by_kind = count_advice_kinds(status)
+        counts = ((kind, rows_by_kind[kind]) for kind in PROBLEM_KINDS)
         yield labeled_gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
         yield scalar_gauge("schema_version", "Schema version of the replicated state.", status.schema_version)
         if not status.voters or status.node_id in status.voters:
@@ -181,9 +182,10 @@ class NodeMetricsCollector:
         yield services
         meaning = "Whether the champion file installed on this node differs from the cluster's champion."
         wrong = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
-        found = {it.game for it in status.findings if it.what in CANONICAL}
-        for game in sorted({it.game for it in status.games} | found):
-            wrong.add_metric([host, game], game in found)
+        file_problems = own_conditions(status, ConditionType.CHAMPION_NOT_INSTALLED)
+        wrong_games = {problem.game for problem in file_problems if problem.reason.lower() in CANONICAL}
+        for game in sorted({row.game for row in status.games} | wrong_games):
+            wrong.add_metric([host, game], game in wrong_games)
         yield wrong
         free = [(host, status.self.disk_free_bytes)]
         yield labeled_gauge("disk_free_bytes", "Free space on the node's disk.", "host", free)

@@ -4,22 +4,23 @@ Similar conditions share one row. Rows are ordered by the share of the cluster's
 """
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from managers.cluster.gpu_efficiency import WasteCause
 from managers.report.diagnostics.advice_records import RESUME, Advice, AdviceRow, RemedyButton
-from managers.report.diagnostics.headline import choose_headline
-from managers.report.diagnostics.problems import LEARNING, join_reasons, list_conditions
+from managers.report.diagnostics.headline import AdviceEntry, choose_headline
+from managers.report.diagnostics.problems import LEARNING, join_reasons, own_conditions
 from managers.report.diagnostics.slowdowns import main_slowdown_cause
+from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import FINDING_KINDS
-from managers.report.status_records import NodeRow, NodeStatus
+from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
 
 ADVICE_MAX = 20  # rows in a response
-MEMBER_ROW = "member"  # how the ids of forwarded conditions begin
+MEMBER_ROW = "member"  # the kind of the rows for conditions that members forwarded
 
 MACHINES = RemedyButton(label="View machines", view="machines")
 MODELS = RemedyButton(label="View models", view="models")
@@ -28,67 +29,98 @@ FETCH = RemedyButton(label="Fetch it now", method="POST", path="/admin/sync", bo
 
 
 class AdviceStyle(NamedTuple):
-    """How conditions of one type are shown."""
+    """How conditions of one type are shown. Conditions with the same kind and scope share a row."""
 
-    id: str  # a template over `node`, `game` and `subject`; conditions with equal ids share a row
+    kind: str  # the start of the row's id, and its label in the `troubles` metric
+    scope: str = ""  # the rest of the id, as a template over `node`, `game` and `subject`
     level: Literal["bad", "warn"] = "warn"
     button: RemedyButton | None = None
     plural: str = ""  # the text for several: a template over `count`, `node`, `games` and `work`
 
 
 STYLES = {  # the ids are released. Types without a style are shown if they need attention
-    **{type_: AdviceStyle(f"danger {kind} {{node}}{{game}}") for type_, kind in FINDING_KINDS.items()},
-    ConditionType.HALTED: AdviceStyle("halted", "bad", RESUME),
-    ConditionType.QUORUM_LOST: AdviceStyle("majority", "bad", MACHINES),
-    ConditionType.NODE_FAILING: AdviceStyle("failing", "bad"),
-    ConditionType.NO_COMPUTE: AdviceStyle("machines", "bad", MACHINES),
-    ConditionType.NODE_DOWN: AdviceStyle("machines down", "warn", MACHINES, "{count} machines are down."),
+    **{type_: AdviceStyle("danger", f"{kind} {{node}}{{game}}") for type_, kind in FINDING_KINDS.items()},
+    ConditionType.HALTED: AdviceStyle("halted", level="bad", button=RESUME),
+    ConditionType.QUORUM_LOST: AdviceStyle("majority", level="bad", button=MACHINES),
+    ConditionType.NODE_FAILING: AdviceStyle("failing", level="bad"),
+    ConditionType.NO_COMPUTE: AdviceStyle("machines", level="bad", button=MACHINES),
+    ConditionType.NODE_DOWN: AdviceStyle("machines", "down", button=MACHINES, plural="{count} machines are down."),
     ConditionType.NODE_UNSCHEDULABLE: AdviceStyle(
-        "machines", "warn", MACHINES, "{count} machines are not accepting jobs."
+        "machines", button=MACHINES, plural="{count} machines are not accepting jobs."
     ),
-    ConditionType.NODE_SLOW: AdviceStyle("slow", "warn", MACHINES, "{count} machines are slower than they should be."),
-    ConditionType.SERVICE_DOWN: AdviceStyle("services {node}", plural="{count} services of {node} are down."),
-    ConditionType.PEER_MISCONFIGURED: AdviceStyle("danger peers"),
-    ConditionType.GPU_TIME_WASTED: AdviceStyle("waste", "warn", MACHINES),
-    ConditionType.GPU_DEGRADED: AdviceStyle("gpus", "warn", MACHINES, "{count} problems with GPUs."),
-    ConditionType.CHAMPION_NOT_INSTALLED: AdviceStyle("canonical {game} {node}"),
-    ConditionType.RESULTS_REJECTED: AdviceStyle("doubted {node}", "bad", MACHINES),
-    ConditionType.NET_UNAVAILABLE: AdviceStyle("lost {game}", "warn", MODELS),
-    ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers {node}"),
-    ConditionType.CANDIDATES_REJECTED: AdviceStyle("stuck", "bad", MODELS, "{count} boards are not improving."),
-    ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression {game}", "bad", MODELS),
-    ConditionType.CHAMPION_FAILS_BASELINE: AdviceStyle("danger baseline {game}", "warn", MODELS),
-    ConditionType.SELFPLAY_STALLED: AdviceStyle("waits selfplay", "bad", JOBS),
-    ConditionType.TRAINING_STALLED: AdviceStyle("waits training", "bad", JOBS),
-    ConditionType.EVALUATION_STALLED: AdviceStyle("waits gauntlet", "bad", JOBS),
-    ConditionType.PROMOTION_STALLED: AdviceStyle("waits promotion", "bad", MODELS),
-    ConditionType.WORK_STUCK: AdviceStyle("waits {subject}", "bad", JOBS, "{work} of {games} is stuck."),
-    ConditionType.GAMES_UNAVAILABLE: AdviceStyle("missing {game} {subject}", "warn", MACHINES),
-    ConditionType.ROLLBACKS_PAUSED: AdviceStyle("held {game}", "warn", MODELS),
+    ConditionType.NODE_SLOW: AdviceStyle(
+        "slow", button=MACHINES, plural="{count} machines are slower than they should be."
+    ),
+    ConditionType.SERVICE_DOWN: AdviceStyle("services", "{node}", plural="{count} services of {node} are down."),
+    ConditionType.PEER_MISCONFIGURED: AdviceStyle("danger", "peers"),
+    ConditionType.GPU_TIME_WASTED: AdviceStyle("waste", button=MACHINES),
+    ConditionType.GPU_DEGRADED: AdviceStyle("gpus", button=MACHINES, plural="{count} problems with GPUs."),
+    ConditionType.CHAMPION_NOT_INSTALLED: AdviceStyle("canonical", "{game} {node}"),
+    ConditionType.RESULTS_REJECTED: AdviceStyle("doubted", "{node}", level="bad", button=MACHINES),
+    ConditionType.NET_UNAVAILABLE: AdviceStyle("lost", "{game}", button=MODELS),
+    ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers", "{node}"),
+    ConditionType.CANDIDATES_REJECTED: AdviceStyle(
+        "stuck", level="bad", button=MODELS, plural="{count} boards are not improving."
+    ),
+    ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression", "{game}", level="bad", button=MODELS),
+    ConditionType.CHAMPION_FAILS_BASELINE: AdviceStyle("danger", "baseline {game}", button=MODELS),
+    ConditionType.SELFPLAY_STALLED: AdviceStyle("waits", "selfplay", level="bad", button=JOBS),
+    ConditionType.TRAINING_STALLED: AdviceStyle("waits", "training", level="bad", button=JOBS),
+    ConditionType.EVALUATION_STALLED: AdviceStyle("waits", "gauntlet", level="bad", button=JOBS),
+    ConditionType.PROMOTION_STALLED: AdviceStyle("waits", "promotion", level="bad", button=MODELS),
+    ConditionType.WORK_STUCK: AdviceStyle(
+        "waits", "{subject}", level="bad", button=JOBS, plural="{work} of {games} is stuck."
+    ),
+    ConditionType.GAMES_UNAVAILABLE: AdviceStyle("missing", "{game} {subject}", button=MACHINES),
+    ConditionType.ROLLBACKS_PAUSED: AdviceStyle("held", "{game}", button=MODELS),
 }
 HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION_ROLLED_BACK})  # they have no row
 FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
 
 
 def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice:
-    """The headline and the advice for a status; slow machines are named where the rows of `/nodes` are given."""
-    status = status.model_copy(update={"conditions": tuple(list_conditions(status))})
-    rows = build_advice_rows(status, machines)
-    hints = (it.summary for it in status.conditions if it.type is ConditionType.UPGRADE_PENDING and not it.forwarded)
-    headline = choose_headline(status, rows)
+    """Build the headline and the advice from the conditions of a status.
+
+    Pass a status that was received from a node through `restore_conditions` first. Slow machines are named only if
+    `machines`, the rows of `/nodes`, are given.
+    """
+    status = _restore_if_truncated(status)
+    entries = _build_entries(status, machines)
+    rows = tuple(entry.row for entry in entries)
+    hints = (condition.summary for condition in own_conditions(status, ConditionType.UPGRADE_PENDING))
+    headline = choose_headline(status, entries)
     more = max(0, len(rows) - ADVICE_MAX)
     return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
 
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
-    """The rows for everything that is wrong, the most costly first."""
-    groups = defaultdict[str, list[Condition]](list)
-    for condition in _filter_shown_conditions([*list_conditions(status), *slow_node_conditions(machines)]):
-        row_id = _choose_style(condition).id.format(node=condition.node, game=condition.game, subject=condition.subject)
-        groups[row_id.strip()].append(condition)
-    costs = {row_id: _estimate_lost_work(status, machines, group) for row_id, group in groups.items()}
-    ordered = sorted(groups, key=lambda row_id: -costs[row_id][0])
-    return tuple(_build_advice_row(status, row_id, groups[row_id], costs[row_id][1]) for row_id in ordered)
+    """Build the rows for everything that is wrong, the most costly first."""
+    return tuple(entry.row for entry in _build_entries(_restore_if_truncated(status), machines))
+
+
+def count_advice_kinds(status: NodeStatus) -> Counter[str]:
+    """Count the rows of advice by kind."""
+    return Counter(entry.kind for entry in _build_entries(_restore_if_truncated(status), machines=()))
+
+
+def _restore_if_truncated(status: NodeStatus) -> NodeStatus:
+    return restore_conditions(status) if len(status.conditions) >= CONDITIONS_MAX else status
+
+
+def _build_entries(status: NodeStatus, machines: Sequence[NodeRow]) -> list[AdviceEntry]:
+    """Group similar conditions into one entry each, the most costly first."""
+    groups = defaultdict[tuple[str, str], list[Condition]](list)
+    for condition in _filter_shown_conditions([*status.conditions, *slow_node_conditions(machines)]):
+        style = _choose_style(condition)
+        scope = style.scope.format(node=condition.node, game=condition.game, subject=condition.subject)
+        groups[style.kind, scope.rstrip()].append(condition)
+
+    entries = []
+    for (kind, scope), group in groups.items():
+        lost_share, cost_text = _estimate_lost_work(status, machines, group)
+        row_id = f"{kind} {scope}".rstrip()
+        entries.append(AdviceEntry(kind, scope, lost_share, _build_advice_row(status, row_id, group, cost_text)))
+    return sorted(entries, key=lambda entry: -entry.lost_share)
 
 
 def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
@@ -117,13 +149,13 @@ def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condit
 
 def _choose_style(condition: Condition) -> AdviceStyle:
     if condition.forwarded:  # a member chooses neither the headline nor a button
-        return AdviceStyle(f"{MEMBER_ROW} {condition.type}", "warn", MACHINES)
+        return AdviceStyle(MEMBER_ROW, condition.type.value, button=MACHINES)
     if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
         return STYLES[condition.type]._replace(level="warn")
     if condition.type is ConditionType.SELFPLAY_STALLED and condition.reason == "Overdue":
-        return STYLES[condition.type]._replace(id="no games")
+        return STYLES[condition.type]._replace(kind="no games", scope="")
     level: Literal["bad", "warn"] = "bad" if condition.severity is Severity.CRITICAL else "warn"
-    return STYLES.get(condition.type) or AdviceStyle(f"danger {condition.type} {{node}}", level)
+    return STYLES.get(condition.type) or AdviceStyle("danger", f"{condition.type} {{node}}", level)
 
 
 def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:

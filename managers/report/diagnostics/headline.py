@@ -2,21 +2,31 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from managers.cluster.learning_watchdog import DUTY_OF_JOB
 from managers.report import text_format
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
-from managers.report.diagnostics.problems import RECENT_S, plateau_start, unpaused_games
+from managers.report.diagnostics.problems import RECENT_S, own_conditions, plateau_start, unpaused_games
 from managers.report.learning.champion_strength import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType
 
-HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
+
+class AdviceEntry(NamedTuple):
+    """A row of advice, with the values that its id and its rank come from."""
+
+    kind: str
+    scope: str  # distinguishes the rows of one kind, for example by game
+    lost_share: float  # the share of the cluster's work that the problem costs
+    row: AdviceRow
 
 
-def choose_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline:
+HeadlineRule = Callable[[NodeStatus, Sequence[AdviceEntry]], Headline | None]
+
+
+def choose_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline:
     """The headline of a status; `problems` are its advice, the most costly first."""
     status = status.model_copy(update={"games": unpaused_games(status) or status.games})
     headlines = (rule(status, problems) for rule in RULES.values())
@@ -39,14 +49,14 @@ def describe_new_champion(game: str, champion: ChampionStatus) -> str:
 def _headline_rule_for_problem(kind: str) -> HeadlineRule:
     """The rule for a problem that is the headline wherever it is in the advice."""
 
-    def rule(_status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
-        problem = next((it for it in problems if it.id.partition(" ")[0] == kind), None)
+    def rule(_status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
+        problem = next((entry.row for entry in problems if entry.kind == kind), None)
         return None if problem is None else Headline(id=problem.id, level="bad", text=problem.text, second=problem.why)
 
     return rule
 
 
-def _all_games_paused_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _all_games_paused_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
     if unpaused_games(status):
         return None
     text = f"Training is paused for {join_names([game.game for game in status.games])}."
@@ -54,40 +64,46 @@ def _all_games_paused_headline(status: NodeStatus, _problems: Sequence[AdviceRow
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 
-def _rollback_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _rollback_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
     if (rollback := _latest_condition(status, ConditionType.CHAMPION_ROLLED_BACK)) is None:
         return None
     return Headline(id=f"rollback {rollback.game}", level="bad", text=rollback.message, second=rollback.detail)
 
 
-def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
+def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
     """What keeps all configurations from getting stronger, and does not end by itself; named before hours are lost.
 
     A promotion may wait for a file of another node for some seconds, so that is not among it.
     """
     games = {it.game for it in status.games}
-    stuck = {(wait.what, wait.game) for wait in status.waits if wait.is_trouble}
+    stuck = {(wait.subject, wait.game) for wait in own_conditions(status, ConditionType.WORK_STUCK)}
     stalled = {(condition.type, condition.game) for condition in status.conditions if not condition.forwarded}
-    stopped = {
-        f"waits {kind}"
+    stopped_work = {
+        kind
         for kind, duty in DUTY_OF_JOB.items()
         if all((kind, game) in stuck or (duty.condition_type, game) in stalled for game in games)
     }
-    severe = [row for row in problems if row.level == "bad"]
-    problem = next((row for row in severe if row.id in {"machines", *stopped}), None)
-    problem = problem or next((row for row in severe if row.id.startswith("danger ")), None)
-    if problem is None:
+
+    severe = [entry for entry in problems if entry.row.level == "bad"]
+    blockers = [
+        entry.row
+        for entry in severe
+        if entry.kind == "machines" or (entry.kind == "waits" and entry.scope in stopped_work)
+    ]
+    blockers += [entry.row for entry in severe if entry.kind == "danger"]
+    if not blockers:
         return None
+    problem = blockers[0]
     return Headline(id=f"stopped {problem.id}", level="bad", text=problem.text, second=problem.why)
 
 
-def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceRow]) -> Headline | None:
+def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
     if (plateau := _latest_condition(status, ConditionType.NO_IMPROVEMENT)) is None:
         return None
     return Headline(id="standstill", level="bad", text=plateau.message, second=_explain_plateau(status, problems))
 
 
-def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
     """Which games improved recently, if several are trained."""
     new = [game for game, champion in _champions_newest_first(status) if _has_improved_recently(champion, status.at)]
     if len(status.games) < 2 or not new:
@@ -105,7 +121,7 @@ def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 
-def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline | None:
+def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
     """The latest champion: of the only game, or of several of which none improved recently."""
     champions = _champions_newest_first(status)
     if not champions:
@@ -126,7 +142,7 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> He
     return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
 
 
-def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceRow]) -> Headline:
+def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline:
     """What happens before there is a champion, in the configuration that is nearest to one."""
     nearest = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
     now = "" if nearest.step is None else f" {text_format.add_period(nearest.step.text)}"
@@ -167,7 +183,7 @@ def _champions_newest_first(status: NodeStatus) -> list[tuple[str, ChampionStatu
 
 
 def _latest_condition(status: NodeStatus, condition_type: ConditionType) -> Condition | None:
-    matches = (it for it in status.conditions if it.type is condition_type and not it.forwarded)
+    matches = own_conditions(status, condition_type)
     return max(matches, key=lambda condition: condition.since or 0.0, default=None)
 
 
@@ -181,10 +197,10 @@ def _has_improved_recently(champion: ChampionStatus, now: float) -> bool:
     return champion.improved_at is not None and now - champion.improved_at < RECENT_S
 
 
-def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceRow]) -> str:
+def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceEntry]) -> str:
     """The likeliest cause of a plateau: the most costly problem, else the verdict on the latest candidate."""
     if problems:
-        return f"{problems[0].text} {problems[0].why}".strip()
+        return f"{problems[0].row.text} {problems[0].row.why}".strip()
     for game, champion in _champions_newest_first(status):
         if champion.kind == "manual" and champion.since > plateau_start(champion):
             return f"The champion of {game} was promoted without a gauntlet, and no rating shows a gain."

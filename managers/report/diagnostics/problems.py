@@ -1,4 +1,4 @@
-"""Derives conditions from a status; pure.
+"""Derives conditions from the facts in a status. A node does this once, while it builds the status; pure.
 
 A status is a snapshot, so it cannot tell a restart or a retry from an outage. Such conditions are informational here:
 `/advice` shows them at once, and the outage monitor or a duty raises the alarm if they last.
@@ -10,10 +10,9 @@ from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.events.transition_text import short_digest
 from managers.report import text_format
-from managers.report.status_lists import findings_to_conditions
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import add_period, as_sentence, format_ago, format_since, join_names
-from managers.runtime.condition import Condition, ConditionType, Severity, dedupe_conditions
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.unschedulable_reasons import INTENDED, SILENT, infer_reason_code
 from managers.state.records.members import CLOCK_SESSION_MIN
@@ -29,15 +28,25 @@ SEE_JOBS = "See `ringrift-p2p jobs` for details."
 PLATEAU_REMEDY = "Add machines, or train a larger net."
 
 
-def derive_conditions(status: NodeStatus) -> tuple[Condition, ...]:
-    """The conditions that follow from the other fields of a status."""
-    checks = (
-        *(_check_halt, _check_quorum, _check_node_failing, _check_no_workers),
-        *(_check_rejected_candidates, _check_regressions, _check_plateau, _check_stuck_work, _check_gpu_waste),
-        *(_check_offline_shards, _check_paused_rollbacks, _check_services, _check_pending_upgrade),
-        _check_no_net_baseline,
+def derive_conditions(status: NodeStatus, waits: Sequence[Condition] = ()) -> tuple[Condition, ...]:
+    """Return the conditions that follow from the facts in a status and from what the deciders are waiting for."""
+    return (
+        *_check_halt(status),
+        *_check_quorum(status),
+        *_check_node_failing(status),
+        *_check_unschedulable(status),
+        *_check_no_workers(status),
+        *_check_rejected_candidates(status),
+        *_check_regressions(status),
+        *_check_plateau(status),
+        *_check_stuck_work(status, waits),
+        *_check_gpu_waste(status),
+        *_check_offline_shards(status),
+        *_check_paused_rollbacks(status),
+        *_check_services(status),
+        *_check_pending_upgrade(status),
+        *_check_no_net_baseline(status),
     )
-    return tuple(condition for check in checks for condition in check(status))
 
 
 def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
@@ -50,10 +59,11 @@ def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
     return condition
 
 
-def list_conditions(status: NodeStatus) -> list[Condition]:
-    """All conditions of a status of any release, the most severe first."""
-    reported = status.conditions or findings_to_conditions(status.findings, status.node_id)
-    return dedupe_conditions((*reported, *derive_conditions(status)))
+def own_conditions(status: NodeStatus, condition_type: ConditionType) -> list[Condition]:
+    """Return the conditions of one type, except those that other members forwarded."""
+    return [
+        condition for condition in status.conditions if condition.type is condition_type and not condition.forwarded
+    ]
 
 
 def unpaused_games(status: NodeStatus) -> tuple[GameStatus, ...]:
@@ -160,7 +170,6 @@ def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _check_no_workers(status: NodeStatus) -> Iterator[Condition]:
-    yield from _check_unschedulable(status)
     if not has_schedulable_workers(status) and (reasons := _unschedulable_reasons(status)):
         yield Condition(
             type=ConditionType.NO_COMPUTE,
@@ -275,20 +284,22 @@ def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
         yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
 
 
-def _check_stuck_work(status: NodeStatus) -> Iterator[Condition]:
-    for wait in status.waits:
-        if wait.is_trouble:
-            idle = _unschedulable_reasons(status) if wait.lacks_memory else ""  # one of them may have enough
-            yield Condition(
-                type=ConditionType.WORK_STUCK,
-                reason=INSUFFICIENT_MEMORY if wait.lacks_memory else "",
-                severity=Severity.INFO if wait.what in {*LEARNING, "data"} else Severity.WARNING,
-                message=f"{text_format.upper_first(wait.what)} of {wait.game} is stuck.",
-                detail=wait.why,
-                remedy=f"Machines without jobs: {idle}" if idle else SEE_JOBS,
-                game=wait.game,
-                subject=wait.what,
-            )
+def _check_stuck_work(status: NodeStatus, waits: Sequence[Condition]) -> Iterator[Condition]:
+    for wait in waits:
+        if wait.type is not ConditionType.WORK_STUCK:
+            continue
+        # A machine that accepts no jobs now may have the memory that the work needs.
+        idle_machines = _unschedulable_reasons(status) if wait.reason == INSUFFICIENT_MEMORY else ""
+        yield Condition(
+            type=ConditionType.WORK_STUCK,
+            reason=wait.reason,
+            severity=Severity.INFO if wait.subject in {*LEARNING, "data"} else Severity.WARNING,
+            message=f"{text_format.upper_first(wait.subject)} of {wait.game} is stuck.",
+            detail=wait.message,
+            remedy=f"Machines without jobs: {idle_machines}" if idle_machines else SEE_JOBS,
+            game=wait.game,
+            subject=wait.subject,
+        )
 
 
 def _check_offline_shards(status: NodeStatus) -> Iterator[Condition]:

@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 
 from managers.deciders.decision import failure_streak
-from managers.report.diagnostics.problems import champion_label, has_schedulable_workers
+from managers.report.diagnostics.problems import champion_label, has_schedulable_workers, own_conditions
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
+from managers.runtime.condition import ConditionType
 from managers.runtime.service import ServiceState
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
@@ -54,7 +55,8 @@ def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameSta
     service = status.daemons.get("RATINGS")
     if status.role == "leader" and service is not None and service.state == ServiceState.STOPPED.value:
         yield "ServiceStopped"
-    is_stuck = any(wait.is_trouble and (wait.game, wait.what) == (game.game, "rating") for wait in status.waits)
+    stuck_work = own_conditions(status, ConditionType.WORK_STUCK)
+    is_stuck = any(wait.game == game.game and wait.subject == "rating" for wait in stuck_work)
     if is_stuck or not has_schedulable_workers(status):
         yield "NoCompute"
 

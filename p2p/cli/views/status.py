@@ -12,6 +12,7 @@ from rich.text import Text
 
 from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.champion_eta import format_short_duration
 from managers.report.learning.champion_strength import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
@@ -115,7 +116,7 @@ def render_header(status: NodeStatus) -> Text:
 
 def render_advice(status: NodeStatus) -> Iterator[Text]:
     """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
-    found = build_advice(status)
+    found = build_advice(restore_conditions(status))
     headline = found.headline
     others = [it for it in found.advice if it.id != found.headline.id]
     if status.running:

@@ -1,5 +1,6 @@
 """Builds cluster statuses without a cluster."""
 
+from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
 from ringrift_core.config.node_section import NodeSettings
@@ -47,4 +48,4 @@ def status(*games: GameStatus, **more: object) -> NodeStatus:
         "self": own, "games": games or (game_status(),), "uptime_s": 100 * HOUR_S, "peers": peers,
         "alive_peer_count": sum(it.alive for it in peers),
     }  # fmt: skip
-    return PLAIN.model_copy(update={**fields, **more})
+    return restore_conditions(PLAIN.model_copy(update={**fields, **more}))

@@ -31,3 +31,12 @@ def test_a_change_of_severity_is_a_transition_that_keeps_the_start_time():
 def test_a_condition_of_a_later_release_is_readable():
     condition = Condition.model_validate_json('{"type": "Novel", "message": "a\\nb", "more": 1}')
     assert (condition.type, condition.message) == (ConditionType.UNKNOWN, "a b")
+
+
+def test_a_derived_condition_is_active_but_is_no_input_of_the_next_status():
+    registry = ConditionRegistry(lambda: 1.0)
+    registry.set_derived([Condition(type=ConditionType.HALTED, message="halted")])
+    assert [condition.since for condition in registry.active] == [1.0]
+    assert registry.observed == ()
+    registry.set_derived([])
+    assert registry.active == ()

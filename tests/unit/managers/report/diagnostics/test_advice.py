@@ -5,7 +5,7 @@ from managers.files.shard_table import MissingShards
 from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
-from managers.report.status_lists import FindingRow, WaitReasonRow, findings_to_conditions
+from managers.report.status_lists import FindingRow, WaitReasonRow
 from managers.report.status_records import DaemonRow, NodeStatus
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
@@ -56,7 +56,7 @@ def everything() -> NodeStatus:
         ),
         missing=(MissingShards(game=GAME, nodes=("b",), shards=2, games=4, rows=40),),
     )
-    conditions = stalled(ConditionType.SELFPLAY_STALLED, "hex8_3p"), *findings_to_conditions(troubled.findings, "gpu-1")
+    conditions = stalled(ConditionType.SELFPLAY_STALLED, "hex8_3p"), *troubled.conditions
     return troubled.model_copy(update={"conditions": conditions})
 
 
@@ -140,7 +140,7 @@ def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
         f"gpu-2: disk: 1.0 GB free. {SEE_MACHINES}",
         "bad",
     )
-    more = status(game_status(hours=1), self=own, peers=(full,)).model_copy(update={"alive_peer_count": 60})
+    more = status(game_status(hours=1), self=own, peers=(full,), alive_peer_count=60)
     assert only(more).level == "warn", "of 60 machines a status shows those in trouble"
 
 
@@ -185,7 +185,7 @@ def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
     overdue = status(game_status(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
     assert build_advice(overdue).headline.id == "stopped waits training"
     waits = (WaitReasonRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
-    line = only(overdue.model_copy(update={"waits": waits}))
+    line = only(status(game_status(hours=1), conditions=overdue.conditions, waits=waits))
     assert (line.id, line.text, line.why) == ("waits training", "No progress.", "No machine has enough memory.")
 
 

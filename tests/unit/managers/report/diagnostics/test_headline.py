@@ -6,6 +6,7 @@ from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Headline
 from managers.report.diagnostics.headline import RULES
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
+from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import (
     CandidateStage,
@@ -45,7 +46,7 @@ def test_without_a_majority_it_says_how_many_voters_answer():
         "and c, or fix the connection to this node."
     )
     assert headline(found).level == "bad"
-    two_gone = found.model_copy(update={"missing_voters": ("a", "b")})
+    two_gone = status(game_status(hours=1), voters=VOTERS, missing_voters=("a", "b"))
     assert headline(two_gone).id == "training", "three of five are a majority"
 
 
@@ -194,9 +195,8 @@ def test_of_several_sentences_the_first_of_the_list_wins():
     ]  # fmt: skip
     shown = [headline(found)]
     for change in without:
-        found = found.model_copy(update=change)
+        found = restore_conditions(found.model_copy(update={**change, "conditions": ()}))
         shown.append(headline(found))
-    assert [it.id.partition(" ")[0] for it in shown] == list(RULES)
     assert [headline.id.partition(" ")[0] for headline in shown] == list(RULES)
 
 

@@ -5,8 +5,10 @@ import pytest
 from managers.cluster.forwarded_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport
+from managers.deciders.decision import wait_condition
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.problems import derive_conditions, escalate_severity
+from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_cache import SUSPENDED_S, GameResumeTracker
 from managers.report.status_records import CONDITIONS_MAX
@@ -24,6 +26,7 @@ from tests.unit.managers.report.diagnostics.test_advice import everything
 BACKUP = Condition(
     type=ConditionType.BACKUP_STALLED, severity=Severity.CRITICAL, message="The backup failed.", remedy="Mount it."
 )
+STUCK = wait_condition(GAME, "training", "no machine has enough memory", is_stuck=True, lacks_memory=True)
 
 
 def on(node, condition=BACKUP, **changes):
@@ -43,8 +46,19 @@ def test_a_critical_condition_is_the_headline_and_a_long_cause_does_not_cut_off_
     assert headline.second.endswith("Mount it.")
 
 
+def test_advice_is_the_same_from_the_conditions_alone_and_from_the_lists_of_an_older_node():
+    risk = on("", type=ConditionType.STATE_NOT_REPLICATED, severity=Severity.WARNING)
+    inputs = StatusInputs(single_node().state, Settings(), NOW, (GAME,), waits=(STUCK,), conditions=(risk,))
+    full = build_node_status(inputs)
+    advice = build_advice(full)
+    assert advice.headline.id == "stopped waits training"
+    assert [row.id for row in advice.advice] == ["waits training", "danger copies"]
+    assert build_advice(full.model_copy(update={"waits": (), "findings": ()})) == advice
+    assert build_advice(restore_conditions(full.model_copy(update={"conditions": ()}))) == advice
+
+
 def test_every_diagnosed_condition_has_a_remedy():
-    conditions = derive_conditions(everything())
+    conditions = derive_conditions(everything(), [STUCK])
     assert conditions
     assert [condition.type for condition in conditions if not condition.remedy] == []
 
