@@ -21,11 +21,11 @@ from numpy.typing import ArrayLike, NDArray
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, to_multiplayer_win_rate
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import (
     GAMES_MIN,
     MatchupTestSpec,
-    OpponentRole,
     PassRule,
     alpha_for_nth_candidate,
     matchup_rules,

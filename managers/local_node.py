@@ -12,10 +12,10 @@ import numpy as np
 
 from managers.cluster.contacts import GossipView
 from managers.cluster.forwarded_conditions import collect_member_conditions
-from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.heartbeat_table import NodeReport, reported_capacities
 from managers.cluster.membership import Membership
 from managers.cluster.self_description import OwnMemberFields, build_node_report
+from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher

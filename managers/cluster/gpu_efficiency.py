@@ -12,16 +12,15 @@ import math
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import StrEnum
 from typing import TypeVar
 
 from managers.cluster.backlogs import SampleUsageCounts, UncountedGames, UntrainedSamples
 from managers.cluster.hardware_reports import GpuReport
 from managers.cluster.heartbeat_table import NodeReport
+from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.jobs.game_counts import COUNTS_PER_S_MAX, PAUSE_S
 from managers.machine.gpu_problems import IDLE_SHARE
 from managers.state.cluster_state import ClusterState
-from managers.state.records.base import StateRecord
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member
 
@@ -35,38 +34,12 @@ COUNTED_S = 240.0  # for a finished game to be written and copied; the pause bet
 Key = TypeVar("Key")
 
 
-class WasteCause(StrEnum):
-    """Why paid GPU time did not reach training."""
-
-    STARTING = "starting"  # the machine is rented, and its node is not running yet
-    SILENT = "silent"
-    DRAINING = "draining"
-    IDLE = "idle"  # it has no job
-    DOWNLOADING = "downloading"  # its jobs are waiting for nets or games
-    GPU_UNUSED = "gpu_unused"  # its jobs are running, but not on the GPU, or hardly
-    UNCOUNTED = "uncounted"  # its games were not counted in time
-    RETRACTED = "retracted"  # its results were withdrawn
-    TRAINING_BEHIND = "training_behind"  # training runs had no capacity for all new samples
-    TRAINING_STALLED = "training_stalled"  # no training run finished in time
-
-
 @dataclass(frozen=True, slots=True)
 class UsefulGpuWork:
     """What a running job computes."""
 
     selfplay_game: str | None  # None: training or evaluation
     games_per_s: float = 0.0  # of selfplay, as the job reports it
-
-
-class GpuEfficiency(StateRecord):
-    """What became of the GPU time of rented machines recently; a machine without a known GPU counts as one."""
-
-    period_s: float  # that was measured
-    gpu_hours: float  # paid for in that period
-    share: float  # that reached training, 0 to 1
-    wasted: dict[str, float]  # the rest by WasteCause, the largest first
-    bottleneck: str | None  # the main cause; None unless the share is below TARGET_SHARE
-    needs_attention: bool  # the share is low, machines are still rented, and a normal start does not explain it
 
 
 @dataclass(slots=True)

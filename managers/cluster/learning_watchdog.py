@@ -5,18 +5,19 @@ outlast a restart, and end only with a success.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import takewhile
 
+from managers.cluster.learning_duties import DUTY_OF_JOB, EVALUATION, SELFPLAY, TRAINING
 from managers.cluster.stalled_jobs import is_progress_in_games
-from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.progress_summary import QUIET_SHARE, JobProgress
-from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duties import Duty, DutyRegistry, DutySpec
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
@@ -30,19 +31,6 @@ GAMES_DEADLINE_S = 6 * 3600.0  # games are played in lockstep, so on a slow mach
 MEMORY_WAIT_S = 120.0  # for a machine with enough memory, which may be restarting
 PROMOTION_DEADLINE_S = 2 * 3600.0  # a small leader may have to download a large net and verify its gauntlet
 
-SELFPLAY = DutySpec(
-    "selfplay",
-    ConditionType.SELFPLAY_STALLED,
-    "Selfplay of {game}",
-    "Run `ringrift-p2p jobs` to see what its jobs are waiting for, and `ringrift-p2p nodes` to check the machines.",
-    Severity.CRITICAL,
-    failures_max=1,  # a failed job has used all its attempts
-    is_cluster_wide=True,
-)
-TRAINING = replace(SELFPLAY, name="training", condition_type=ConditionType.TRAINING_STALLED, title="Training of {game}")
-EVALUATION = replace(
-    SELFPLAY, name="evaluation", condition_type=ConditionType.EVALUATION_STALLED, title="Evaluation of {game}"
-)
 PROMOTION = DutySpec(
     "promotion",
     ConditionType.PROMOTION_STALLED,
@@ -51,7 +39,6 @@ PROMOTION = DutySpec(
     is_cluster_wide=True,
 )
 MEMORY_REMEDY = "Free some memory, or add a machine that has more."
-DUTY_OF_JOB = {"selfplay": SELFPLAY, "training": TRAINING, "gauntlet": EVALUATION}
 
 
 @dataclass(frozen=True, slots=True)

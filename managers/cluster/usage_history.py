@@ -5,47 +5,25 @@ The leader records what heartbeats carry anyway: four bytes per machine and minu
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Annotated
-
-from pydantic import Field
 
 from managers.cluster.hardware_reports import GpuReport, NodeResources
+from managers.cluster.usage_records import (
+    MINUTE_S,
+    POINTS_MAX,
+    RESOURCES,
+    MachineUsage,
+    UsageSample,
+    UsageSeries,
+)
 from managers.machine.node_store import ResourceSample
-from managers.state.records.base import StateRecord, Time
 
-RESOURCES = ("cpu", "memory", "disk", "gpu")
 WIDTH = len(RESOURCES)  # bytes of a packed sample
-MINUTE_S = 60
 MINUTES_KEPT = 24 * 60
-POINTS_MAX = 360  # of a chart
 UNKNOWN = 255  # in place of a percentage
 GAP = bytes([UNKNOWN]) * WIDTH
 CLUSTER = ""  # in place of a node's name: the mean of all machines
 
-Percent = Annotated[int, Field(ge=0, le=100)] | None
 Timeline = Sequence[tuple[float, bytes]]  # unix seconds and a packed sample, the oldest first
-
-
-class MachineUsage(StateRecord):
-    """Use of a machine in percent; null: not measured. `gpu` is the mean load of its working GPUs."""
-
-    cpu: Percent = None
-    memory: Percent = None
-    disk: Percent = None
-    gpu: Percent = None
-
-
-class UsageSample(MachineUsage):
-    """The mean use around a time."""
-
-    at: Time
-
-
-class UsageSeries(StateRecord):
-    """Use over time, the oldest sample first; periods without measurements have no samples."""
-
-    samples: Annotated[tuple[UsageSample, ...], Field(max_length=POINTS_MAX + 1)] = ()
-    step_s: Annotated[int, Field(ge=1, le=10**10)] = MINUTE_S
 
 
 class UsageHistory:

@@ -8,6 +8,7 @@ import math
 from dataclasses import dataclass
 
 from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
 from managers.state.reason_messages import describe_job_end_reason
@@ -16,7 +17,6 @@ from ringrift_core.backoff import backoff_s
 
 PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure
 PAUSE_MAX_S = 3600.0
-INSUFFICIENT_MEMORY = "InsufficientMemory"
 
 
 def wait_condition(

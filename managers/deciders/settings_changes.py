@@ -1,15 +1,11 @@
 """Decides which cluster-wide settings a restart, an undo or a request about a game changes. Pure."""
 
-from typing import Literal
-
 from managers.state.cluster_state import ClusterState
-from managers.state.records.settings import ClusterSettings, SettingsChangeSource, SettingsRevision
+from managers.state.records.settings import ClusterSettings, GameAction, SettingsChangeSource, SettingsRevision
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.setting_scopes import MACHINE_OVERRIDES
 from ringrift_core.config.settings_patch import SettingsPatch, Values, cluster_values, find_differences
-
-GameAction = Literal["add", "pause", "resume", "remove"]
 
 
 def settings_patch_for_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:

@@ -15,7 +15,7 @@ import logging
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -26,11 +26,9 @@ from pydantic import ValidationError
 from managers.events.base import DataEventType, Event, EventType
 from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_text import describe_event, event_importance
+from managers.events.records import EventRow, Importance
 from managers.events.transition_events import derive_events
-from managers.events.transition_text import Importance
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.printable_line import Line
-from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RulesError
 
 EVENTS_KEPT_MAX = 4000
@@ -43,19 +41,6 @@ Cursor = tuple[int, int]
 BEGINNING: Cursor = (0, -1)
 
 logger = logging.getLogger(__name__)
-
-
-class EventRow(StateRecord):
-    """An event as `/events` and `/status` show it."""
-
-    seq: int  # the transition that it stems from, or after which it was published
-    type: str
-    timestamp: float  # unix seconds
-    source: str
-    event_id: str  # of a transition: seq.index, the same on every node; otherwise node/boot id/number
-    payload: Mapping[str, object]
-    weight: Importance = "step"
-    text: Line = ""  # the event as a sentence
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,9 +8,9 @@ from typing import Any
 from managers.events import catalog as events
 from managers.events.base import CustomEvent, Event
 from managers.events.base import DataEventType as Type
-from managers.events.transition_text import Importance, short_digest
+from managers.events.records import Importance, short_digest
 from managers.runtime.condition import Severity
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 
 OUTCOMES = frozenset(
     {

@@ -5,36 +5,19 @@ Nothing in the pipeline depends on them.
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Literal
 
+from managers.events.records import ActivityLine, Importance, short_digest
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.printable_line import Line
 from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records import tasks
-from managers.state.records.base import StateRecord, Time
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.ladder_ratings import RatingOutcome, RatingResult, RatingTask
 from managers.state.records.learners import Learner
 from managers.state.records.settings import SettingsChangeSource, SettingsRevision
-from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import format_elo
 
-DIGEST_CHARS = 10  # of a net's digest, in texts for people
-
-Importance = Literal["outcome", "step", "trouble"]  # a result of the loop; a step towards one; a problem
 WeightedText = tuple[Importance, str]
-
-
-class ActivityLine(StateRecord):
-    """A line for people about something that happened, such as a promotion or a problem."""
-
-    at: Time
-    event: str  # a transition such as champion_promoted, or trouble, recovered
-    game: str | None = None
-    job: str | None = None
-    node: str | None = None
-    weight: Importance
-    text: Line
 
 
 def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator[ActivityLine]:
@@ -50,11 +33,6 @@ def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator
             weight=weight,
             text=text,
         )
-
-
-def short_digest(sha256: str | None) -> str:
-    """Shorten a net's digest for people."""
-    return "none" if sha256 is None else sha256[:DIGEST_CHARS]
 
 
 def format_net_name(learner: Learner, sha256: str | None) -> str:

@@ -21,9 +21,9 @@ from threading import Lock
 
 from managers.files.file_ref import FileRef
 from managers.files.guest_shards import GuestShardLog
+from managers.files.records import MissingShards
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
 from managers.machine.node_folder import NodeFolder
-from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -36,16 +36,6 @@ INDEXED_MAX = 1000  # shards that enter the index in one count
 WAIT_S = 10.0  # for a scan; the first one reads every manifest
 DELETE_ERROR_S = 900.0  # for which a failed deletion is reported: longer than between two attempts
 WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')  # in the file of a window
-
-
-class MissingShards(StateRecord):
-    """Shards that no living node holds, as far as this node knows what the others had."""
-
-    game: str
-    nodes: tuple[str, ...]  # silent ones that held them last
-    shards: int
-    games: int
-    rows: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
 from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS
+from ringrift_core.evaluation.gate.roles import ABLATIONS
 from ringrift_core.storage import move_atomic
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 
 from managers.jobs.progress_summary import GAUGE_MAX, ProgressMetrics, RunTimeEstimate, get_number
 from managers.state.records.tasks import CanaryTask, GauntletTask, SelfplayTask, Task, TrainingTask
-from ringrift_core.evaluation.gate.thresholds import GAMES_MIN, TWO_PLAYER_RULES, OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import GAMES_MIN, TWO_PLAYER_RULES
 
 Report = Mapping[str, object]
 

@@ -8,7 +8,7 @@ from pydantic import Field
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from managers.state.records.tasks import Share
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
 TEXT_CHARS_MAX = 200

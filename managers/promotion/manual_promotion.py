@@ -15,16 +15,10 @@ from managers.deciders.learning.promotion_controller import PromotionController,
 from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.promotion.installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
+from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, TicketStatus
 from managers.promotion.request_log import RequestLog
-from managers.promotion.request_tickets import (
-    PromotionRequest,
-    PromotionTicket,
-    TicketStatus,
-    build_ticket,
-    find_ticket_net,
-    ticket_number,
-)
-from managers.promotion.results import PromotionResult, last_evaluation, manual_gauntlet_options
+from managers.promotion.request_tickets import build_ticket, find_ticket_net, ticket_number
+from managers.promotion.results import last_evaluation, manual_gauntlet_options
 from managers.runtime.service import Beat
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet

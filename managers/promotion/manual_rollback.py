@@ -14,13 +14,13 @@ from functools import partial
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.promotion.installer import ModelInstaller
 from managers.promotion.net_versions import DIGEST_DIGITS, NetVersionResolver
+from managers.promotion.records import RollbackResult
 from managers.runtime.cancellation import await_unless_impossible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
 from managers.state.ports import LeaderAwareConsensus
 from managers.state.proposer import Proposer
-from managers.state.records.base import Count, Digest, Game, StateRecord, Text
 from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, UserEloBaseline
 from managers.state.schema import FINALIZE_COMMAND
@@ -34,20 +34,6 @@ BASELINE = "baseline"  # name of the metrics that `set_baseline` stores
 INSTALL_S = 3.0  # for a new champion to be installed here; with WRITE_S less than a client waits
 
 logger = logging.getLogger(__name__)
-
-
-class RollbackResult(StateRecord):
-    """The result of a request to roll back."""
-
-    model_id: Game
-    success: bool
-    from_version: Count | None = None
-    from_sha256: Digest | None = None
-    to_version: Count | None = None
-    to_sha256: Digest | None = None
-    reason: Text = ""
-    failure_reason: Text | None = None
-    canonical_path: str | None = None  # where the net is installed again
 
 
 class ManualRollback:

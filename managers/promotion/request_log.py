@@ -11,7 +11,7 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.promotion.request_tickets import PromotionTicket, TicketStatus
+from managers.promotion.records import PromotionTicket, TicketStatus
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic

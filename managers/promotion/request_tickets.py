@@ -4,66 +4,22 @@ The number of a ticket is derived from the digest of its net, so it outlives a l
 """
 
 from collections.abc import Mapping
-from enum import StrEnum
-from pathlib import Path
-from typing import Annotated
-
-from pydantic import Field
 
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.results import PromotionResult, build_result
+from managers.promotion.records import (
+    PromotionRequest,
+    PromotionTicket,
+    TicketStatus,
+)
+from managers.promotion.results import build_result
 from managers.state.cluster_state import ClusterState
-from managers.state.records.base import Count, StateRecord, Text
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 
-PATH_CHARS_MAX = 4096  # as on Linux; every status shows it
 DIGITS = 12  # of a digest, in the number of its ticket: JavaScript keeps such a number exact
 NUMBER_MIN = 16**DIGITS
-
-ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
-
-
-class PromotionRequest(StateRecord):
-    """A request to promote a net."""
-
-    model_path: ModelPath
-    board_type: str
-    num_players: int
-    gauntlet_games: Annotated[int, Field(ge=1, le=1_000_000)] | None = None
-    force: bool = False
-    reason: Text = ""  # for a forced promotion
-
-    @staticmethod
-    def from_key(key: ConfigKey, model_path: str | Path, **more: object) -> "PromotionRequest":
-        """The request for a net of this configuration."""
-        where = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
-        return PromotionRequest.model_validate({**where, **more})
-
-    @property
-    def config_key(self) -> ConfigKey:
-        """The configuration that the net is for; RulesError if it is unknown."""
-        return ConfigKey(self.board_type, self.num_players)
-
-
-class TicketStatus(StrEnum):
-    """The stages of a promotion request."""
-
-    WAITING = "waiting"
-    WORKING = "working"
-    DONE = "done"
-
-
-class PromotionTicket(StateRecord):
-    """A numbered promotion request with its progress and result."""
-
-    number: Count
-    request: PromotionRequest
-    progress: TicketStatus = TicketStatus.WAITING
-    result: PromotionResult | None = None
-    error: Text = ""  # why no result exists
 
 
 def ticket_number(sha256: str) -> int:

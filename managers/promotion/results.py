@@ -1,53 +1,20 @@
 """PromotionResult: the result of a request to promote a net; also plans the gauntlet that a net would get now."""
 
 from collections.abc import Iterable
-from typing import Annotated, Literal
-
-from pydantic import Field
 
 from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.promotion.records import DryRunGauntletPlan, PromotionResult
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import net_status_reason
 from managers.state.records import tasks
-from managers.state.records.base import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.rating_lookups import find_rating, result_against_bundled
 from managers.state.reducers.apply_command import derive_seed
-from managers.state.schema import field_added_in_schema
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another
-
-
-class PromotionResult(StateRecord):
-    """Whether a net became champion, why, and what was played."""
-
-    game: Game
-    promoted: bool
-    passed: bool = False  # its gauntlet
-    dry_run: bool = False
-    how: Literal["gate", "manual"] = "gate"
-    sha256: Digest | None = None
-    replaces: Digest | None = None  # the champion that it played against, or replaced
-    canonical_path: str | None = None  # where it is installed
-    failure_reason: Text | None = None
-    remark: Text = ""
-    win_rates: dict[str, tasks.Share] = Field(default_factory=dict)  # by opponent
-    met: tuple[tasks.OpponentResult, ...] = ()
-    gauntlet: Stem | None = None  # the stored result
-    elo: Elo | None = None
-    elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # 95 %
-    elo_bound: EloBound | None = field_added_in_schema(3, None)
-    vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
-    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())  # what a first net plays after `met`
-
-    @property
-    def succeeded(self) -> bool:
-        """Whether the command exits with 0: the net was promoted or, in a dry run, has passed its gauntlet."""
-        return self.promoted or (self.dry_run and self.passed)
 
 
 def result_fields_from_gauntlet(outcome: tasks.GauntletOutcome, candidate: str) -> dict[str, object]:
@@ -120,21 +87,11 @@ def last_evaluation(state: ClusterState) -> PromotionResult | None:
     return None
 
 
-class DryRunGauntletPlan(StateRecord):
-    """The gauntlet that a net which is not in the state yet would get now; used for dry runs."""
-
-    game: Game
-    champion: Digest | None
-    anchors: tuple[Digest, ...]
-    candidate_number: Annotated[int, Field(ge=1)]
-    form: tasks.GauntletOptions
-    search: SearchVersion = field_added_in_schema(2, 1)
-
-    def to_job(self, candidate: str, seed: int) -> Job:
-        """A job that plays this gauntlet without being in the state."""
-        task = tasks.GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(self))
-        name = f"dry-run-{self.game}-{candidate[:16]}"
-        return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0)
+def build_dry_run_job(plan: DryRunGauntletPlan, candidate: str, seed: int) -> Job:
+    """Build a job that plays a planned gauntlet without being in the state."""
+    task = tasks.GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(plan))
+    name = f"dry-run-{plan.game}-{candidate[:16]}"
+    return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0)
 
 
 def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> DryRunGauntletPlan:

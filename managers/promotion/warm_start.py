@@ -10,7 +10,7 @@ from contextlib import suppress
 from managers.deciders.learning.starting_net import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
-from managers.promotion.request_tickets import PromotionRequest
+from managers.promotion.records import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service

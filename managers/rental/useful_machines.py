@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from math import ceil
 
 from managers.cluster.backlogs import TRAINED_S
-from managers.cluster.gpu_efficiency import START_S, GpuEfficiency, WasteCause
+from managers.cluster.gpu_efficiency import START_S
+from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.pacing import LearningLoopTuner

@@ -3,8 +3,8 @@
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.heartbeat_table import NodeReport
+from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.traffic_costs import TrafficReading

@@ -10,7 +10,8 @@ from managers.deciders.learning.traffic_budgets import should_install_champions
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
-from managers.promotion.request_tickets import PromotionTicket, list_tickets
+from managers.promotion.records import PromotionTicket
+from managers.promotion.request_tickets import list_tickets
 from managers.promotion.results import last_evaluation
 from managers.report import status_records
 from managers.report.learning.listings import rated_digests

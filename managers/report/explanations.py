@@ -2,7 +2,7 @@
 
 import math
 
-from managers.cluster.gpu_efficiency import GpuEfficiency, WasteCause
+from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.deciders.learning.growth import find_rival_net_to_train
 from managers.deciders.learning.pacing import GROUP_BATCH_MAX, SIMS_MIN, LearningLoopTuner
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner

@@ -9,14 +9,14 @@ from managers.deciders.scheduling.gauntlet_parts import count_chunks_by_node
 from managers.deciders.scheduling.job_dispatcher import Dispatcher, describe_unschedulable_job
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES, describe_group
-from managers.events.event_journal import EventRow, JournalEntry
+from managers.events.event_journal import JournalEntry
 from managers.events.transition_text import describe_rating, describe_verdict
 from managers.report import node_status
+from managers.report.job_records import JobDetail
 from managers.report.learning.champion_eta import EtaEstimator
 from managers.report.node_status import JobActivity, build_eta_estimator, build_job_row, job_net_digest
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
-from managers.state.printable_line import Line
 from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records import tasks
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
@@ -26,21 +26,6 @@ from ringrift_core.config.schema import Settings
 HISTORY_MAX = 100  # events of a job, the latest
 NAMES_MAX = 5  # nodes that a reason names
 ENDED = frozenset(JobStatus) - ASSIGNED - {JobStatus.QUEUED}
-
-
-class JobDetail(JobStatusRow):
-    """A job and its history."""
-
-    priority: int
-    cores: int
-    attempts_max: int
-    losses: int  # how often it lost the node that it was assigned to
-    fence: int  # of the latest assignment
-    spec: dict[str, object]  # its task
-    outcome: dict[str, object] | None
-    history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
-    why: Line
-    cause: str | None = None  # `reason` for programs: a JobEndCause
 
 
 @dataclass(frozen=True, slots=True)

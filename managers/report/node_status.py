@@ -10,21 +10,21 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from managers.cluster.download_reports import NO_REPORTS, ChampionInstallReports
-from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.hardware_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.heartbeat_table import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.self_description import build_gpu_reports
+from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
-from managers.events.transition_text import ActivityLine
-from managers.files.shard_table import MissingShards
+from managers.events.records import ActivityLine
+from managers.files.records import MissingShards
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
-from managers.promotion.request_tickets import PromotionTicket
+from managers.promotion.records import PromotionTicket
 from managers.promotion.results import opponent_results
 from managers.report import cluster_status as builders
 from managers.report import status_records

@@ -14,9 +14,11 @@ from typing import Protocol
 
 from managers.cluster.forwarded_conditions import LEADER_TYPES
 from managers.cluster.game_rates import GamesPerHourMeter, NodeThroughputMeter
-from managers.cluster.gpu_efficiency import GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.gpu_efficiency import RentedGpuEfficiencyMeter
 from managers.cluster.heartbeat_table import NodesSnapshot
-from managers.events.transition_text import ActivityLine, describe_transitions
+from managers.cluster.usage_records import GpuEfficiency
+from managers.events.records import ActivityLine
+from managers.events.transition_text import describe_transitions
 from managers.pipeline import Pipeline
 from managers.report import status_records
 from managers.report.learning.live_curves import CurveSample, CurveSampler

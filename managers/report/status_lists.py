@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
 
-from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.report.diagnostics.advice_records import RESUME, RemedyButton
 from managers.runtime import unschedulable_reasons as unschedulable
 from managers.runtime.condition import Condition, ConditionType, join_clauses
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 

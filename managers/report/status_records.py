@@ -8,13 +8,11 @@ from typing import Literal
 from pydantic import Field
 
 from managers.cluster.download_reports import NetDownloadReceipt, PendingNetDownload
-from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.hardware_reports import GpuReport, NodeResources, NodeVersions
-from managers.events.event_journal import EventRow
-from managers.events.transition_text import ActivityLine
-from managers.files.shard_table import MissingShards
-from managers.promotion.request_tickets import PromotionTicket
-from managers.promotion.results import PromotionResult
+from managers.cluster.usage_records import GpuEfficiency
+from managers.events.records import ActivityLine, EventRow
+from managers.files.records import MissingShards
+from managers.promotion.records import PromotionResult, PromotionTicket
 from managers.report.status_lists import FindingRow, SlowdownCause, WaitReasonRow
 from managers.runtime.condition import Condition
 from managers.runtime.duties import DutyStatus

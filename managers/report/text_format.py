@@ -83,3 +83,10 @@ def add_period(text: str) -> str:
 def as_sentence(text: str) -> str:
     """The text as a sentence; the first word gets a capital letter unless it is a name such as `hex8_2p`."""
     return add_period(upper_first(text) if text.partition(" ")[0].strip(":,;").isalpha() else text)
+
+
+def format_short_duration(seconds: float) -> str:
+    """A duration as a short text, in seconds, minutes or hours."""
+    if seconds < 90:
+        return f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"

@@ -13,6 +13,7 @@ RULES_DIFFER = "RulesDiffer"
 DISK_PRESSURE = "DiskPressure"
 MEMORY_PRESSURE = "MemoryPressure"
 SILENT = "Silent"
+INSUFFICIENT_MEMORY = "InsufficientMemory"
 INTENDED = frozenset({PAUSED, PREEMPTED})  # by the owner of the machine
 
 PREFIXES = {

@@ -39,7 +39,7 @@ from p2p.transport.client.http_client import HttpClient, HttpResponse
 from p2p.transport.request_source import ConnectionLocality
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import Handlers
-from p2p.transport.tls.contexts import is_loopback_host
+from ringrift_core.config.address_parsing import is_loopback_host
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
 RESPONSE_S = 60.0  # for the leader's response

@@ -17,9 +17,10 @@ from p2p.transport.request_source import normalize_address
 from p2p.transport.server.cross_site import parse_public_origin
 from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
-from p2p.transport.tls.contexts import is_loopback_host, plain_http_warning
+from p2p.transport.tls.contexts import plain_http_warning
 from p2p.transport.tls.key_pins import create_node_key_context
 from p2p.transport.tls.pin_file import load_pins
+from ringrift_core.config.address_parsing import is_loopback_host
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings, default_node_id
 

@@ -12,7 +12,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from managers.cluster.gpu_efficiency import WasteCause
+from managers.cluster.usage_records import WasteCause
 from managers.report.diagnostics.advice import MEMBER_ROW, count_advice_kinds
 from managers.report.diagnostics.problems import has_majority, own_conditions, unschedulable_nodes
 from managers.report.learning.listings import rated_digests

@@ -10,7 +10,8 @@ import typer
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
-from managers.report.learning.listings import ModelRow, list_model_rows
+from managers.report.learning.listings import list_model_rows
+from managers.report.learning.records import ModelRow
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from managers.state.schema import SCHEMA_NEWEST

@@ -7,7 +7,7 @@ from pathlib import Path
 import typer
 from pydantic import SecretStr
 
-from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.cluster_settings import ConfigResponse
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from ringrift_core.config.loading import LoadedSettings, load_settings
 from ringrift_core.config.setting_scopes import cluster_keys, flatten_sections

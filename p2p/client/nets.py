@@ -11,8 +11,9 @@ from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import DIGEST_PREFIX, normalize_name, resolve_net
-from managers.promotion.results import PromotionResult, dry_run_result
-from managers.report.learning.listings import ModelRow
+from managers.promotion.records import PromotionResult
+from managers.promotion.results import dry_run_result
+from managers.report.learning.records import ModelRow
 from managers.state.records.net_labels import NOTE_CHARS_MAX
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.nets import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus

@@ -20,7 +20,7 @@ from managers.state.printable_line import one_line
 from p2p.client.attached import get_in_process_node
 from p2p.transport.client.blocking_http import RequestBody, read_response_body, send_and_open_response
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
-from p2p.transport.tls.contexts import is_loopback_host
+from ringrift_core.config.address_parsing import is_loopback_host
 from ringrift_core.config.environment import ConfigError, copy_environment, p2p_url, read_secret
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 

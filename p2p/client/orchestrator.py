@@ -18,8 +18,8 @@ from pathlib import Path
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayJobTargets
 from managers.events.catalog import TrainingCompleted
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.request_tickets import PromotionTicket, ticket_number
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionResult, PromotionTicket
+from managers.promotion.request_tickets import ticket_number
 from managers.report.status_records import NodeStatus
 from p2p.api.schemas.pipeline_triggers import CleanupResponse, NodeRankingResponse, NodeScoreAndPlan
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse

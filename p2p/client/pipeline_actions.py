@@ -13,7 +13,7 @@ from typing import Generic, TypeVar
 
 from pydantic import ValidationError
 
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionResult
 from managers.state.records.jobs import JobStatus
 from p2p.api.schemas.pipeline_triggers import ExportResponse
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse, SyncResponse

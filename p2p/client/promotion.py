@@ -3,8 +3,7 @@
 import asyncio
 from typing import Self
 
-from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionRequest, PromotionResult
 from managers.state.ports import BusyError
 from p2p.api.schemas.responses import PromotionsResponse
 from p2p.client.attached import node_on_this_thread

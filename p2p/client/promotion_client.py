@@ -16,10 +16,16 @@ from typing import Protocol, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.request_tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
-from managers.promotion.results import DryRunGauntletPlan, PromotionResult
+from managers.promotion.records import (
+    DryRunGauntletPlan,
+    PromotionRequest,
+    PromotionResult,
+    PromotionTicket,
+    RollbackResult,
+    TicketStatus,
+)
+from managers.promotion.request_tickets import NUMBER_MIN
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import ChampionInstallsResponse
 from p2p.client.cluster_status import describe_nodes_missing_net

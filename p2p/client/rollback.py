@@ -9,13 +9,10 @@ On the thread of a node, call all methods except `should_rollback` with asyncio.
 from collections.abc import Mapping
 from dataclasses import asdict
 
-from managers.promotion.manual_rollback import RollbackResult
-from p2p.api.schemas.responses import (
-    ConfigResponse,
-    RollbackBaselineResponse,
-    RollbacksResponse,
-    ShouldRollbackResponse,
-)
+from managers.promotion.records import RollbackResult
+from p2p.api.schemas.cluster_settings import ConfigResponse
+from p2p.api.schemas.responses import RollbackBaselineResponse, ShouldRollbackResponse
+from p2p.api.schemas.rollbacks import RollbacksResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.transport.client.errors import NodeRefusal

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import numpy as np
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.report.learning.champion_strength import RatingWait, describe_champions
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus

@@ -7,7 +7,7 @@ node come from its own status. Nothing is measured here.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from managers.events.transition_text import ActivityLine, short_digest
+from managers.events.records import ActivityLine, short_digest
 from managers.report.diagnostics.problems import unpaused_games
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.local_cluster.launch_plan import NodeLaunchPlan

@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.report.status_records import NodeStatus
 
 

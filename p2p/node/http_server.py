@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.jobs.log_tails import LogTailStore
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition

@@ -21,15 +21,9 @@ from managers.jobs.spec_builder import build_job_spec
 from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
-from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results import (
-    DryRunGauntletPlan,
-    PromotionResult,
-    dry_run_result,
-    plan_gauntlet,
-)
+from managers.promotion.records import DryRunGauntletPlan, PromotionRequest, PromotionResult, RollbackResult
+from managers.promotion.results import build_dry_run_job, dry_run_result, plan_gauntlet
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
@@ -90,7 +84,7 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     if sha256 == plan.champion:
         reason = f"{sha256[:16]} is already champion"
         return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
-    job = plan.to_job(sha256, settings.seed)
+    job = build_dry_run_job(plan, sha256, settings.seed)
     folder = NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"

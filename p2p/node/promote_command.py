@@ -9,8 +9,7 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionRequest, PromotionResult
 from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient

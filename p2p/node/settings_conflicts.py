@@ -21,8 +21,7 @@ from managers.runtime.service import Service
 from managers.state.records.members import LEADER
 from managers.state.records.settings import SettingValues
 from managers.state.schema import FINALIZE_COMMAND
-from p2p.api.schemas.cluster_settings import ClusterConfig
-from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigResponse
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.node.settings_sync import SettingsSync
 from p2p.transport.client.signed_calls import CallError

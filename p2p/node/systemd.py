@@ -11,7 +11,7 @@ import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.report.diagnostics.advice import build_advice
 from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line

@@ -50,7 +50,7 @@ from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from p2p.transport.server.refusal_log import RefusalLog
-from p2p.transport.tls.contexts import is_loopback_host
+from ringrift_core.config.address_parsing import is_loopback_host
 from ringrift_core.config.environment import ConfigError, read_secret
 from ringrift_core.config.settings_sections import NotifySettings
 from ringrift_core.errors import StorageError

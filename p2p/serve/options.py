@@ -9,8 +9,7 @@ from pathlib import Path
 
 from yarl import URL
 
-from p2p.transport.tls.contexts import is_loopback_host
-from ringrift_core.config.address_parsing import parse_network, split_list
+from ringrift_core.config.address_parsing import is_loopback_host, parse_network, split_list
 from ringrift_core.config.environment import ConfigError, cache_dir, format_for_message
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")

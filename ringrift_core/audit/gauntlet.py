@@ -17,14 +17,9 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.ablations import ablation_roles
 from ringrift_core.evaluation.gate.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import (
-    ABLATIONS,
-    BETA,
-    OpponentRole,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate.thresholds import BETA, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.gate.verification import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.matches.match_file import StoredMatch, count_blocks_by_wins
 from ringrift_core.evaluation.matches.series import is_complete_chunk

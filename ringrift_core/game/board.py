@@ -8,6 +8,7 @@ from functools import cache
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.actions import ActionTable, GameAction
+from ringrift_core.game.board_types import BOARD_TYPES, SHAPES, BoardSpec
 from ringrift_core.game.geometry import Cell, Int32Array
 from ringrift_core.game.rules import array_layout as at
 
@@ -22,7 +23,7 @@ class Board:
     """
 
     board_type: str
-    shape: geo.BoardSpec
+    shape: BoardSpec
     cells: tuple[Cell, ...]  # (x, y) of each cell; axial on hex boards
     index: dict[Cell, int]  # number of the cell at (x, y)
     directions: tuple[Cell, ...]  # ray directions
@@ -42,8 +43,8 @@ class Board:
     @staticmethod
     def of(board_type: str) -> "Board":
         """The board of a type (square8, square19, hex8, hexagonal); RulesError for an unknown one."""
-        if board_type not in geo.BOARD_TYPES:
-            raise RulesError(f"unknown board type {board_type!r}; choose one of {', '.join(geo.BOARD_TYPES)}")
+        if board_type not in BOARD_TYPES:
+            raise RulesError(f"unknown board type {board_type!r}; choose one of {', '.join(BOARD_TYPES)}")
         return _build_board(board_type)
 
     def __reduce__(self) -> tuple[Callable[[str], "Board"], tuple[str]]:
@@ -88,7 +89,7 @@ class Board:
 
 @cache
 def _build_board(board_type: str) -> Board:
-    shape = geo.SHAPES[board_type]
+    shape = SHAPES[board_type]
     cells = geo.list_cells(shape)
     index = {cell: i for i, cell in enumerate(cells)}
     dirs = geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_DIRS

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 from ringrift_core.errors import RulesError
-from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
+from ringrift_core.game.board_types import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.text_normalization import normalize_keyword
 
 

@@ -4,11 +4,10 @@ Plain numpy and Python, no kernels. board.py calls these functions once per proc
 `pack_kernel_tables` packs the tables into the array `g` that the kernels read (rules/array_layout.py lists its fields).
 """
 
-from dataclasses import dataclass
-
 import numpy as np
 import numpy.typing as npt
 
+from ringrift_core.game.board_types import BoardSpec
 from ringrift_core.game.rules import array_layout as at
 
 Int32Array = npt.NDArray[np.int32]
@@ -27,27 +26,6 @@ SQUARE_SYMMETRIES = (
     (1, 0, 0, 1), (0, -1, 1, 0), (-1, 0, 0, -1), (0, 1, -1, 0),
     (-1, 0, 0, 1), (1, 0, 0, -1), (0, 1, 1, 0), (0, -1, -1, 0),
 )  # fmt: skip
-
-
-@dataclass(frozen=True, slots=True)
-class BoardSpec:
-    """The parameters of a board type."""
-
-    hexagonal: bool
-    size: int  # side of a square, radius of a hexagon
-    rings_per_player: int
-    line_lengths: tuple[int, int, int]  # markers that make a line, for 2, 3, 4 players (R120)
-    border_grows: bool  # R145: a claim also takes markers that king steps connect to the region's border markers
-
-
-SHAPES: dict[str, BoardSpec] = {
-    "square8": BoardSpec(hexagonal=False, size=8, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
-    "square19": BoardSpec(hexagonal=False, size=19, rings_per_player=72, line_lengths=(4, 4, 4), border_grows=True),
-    "hex8": BoardSpec(hexagonal=True, size=4, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
-    "hexagonal": BoardSpec(hexagonal=True, size=12, rings_per_player=96, line_lengths=(4, 4, 4), border_grows=False),
-}
-BOARD_TYPES = tuple(SHAPES)
-PLAYER_COUNTS = (2, 3, 4)
 
 
 def list_cells(shape: BoardSpec) -> tuple[Cell, ...]:

@@ -22,7 +22,7 @@ from ringrift_core.evaluation.gate.gauntlet import (
     validate_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult, oldest_format, write_gauntlet
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS
+from ringrift_core.evaluation.gate.roles import ABLATIONS
 from ringrift_core.evaluation.matches.journal import ChunkJournal
 from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks

@@ -8,6 +8,7 @@ from functools import lru_cache
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game import geometry as geo
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
@@ -49,7 +50,7 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Line
     """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
     key = ConfigKey.parse(game)
     arch = NetArch.parse(size, version)
-    shape = geo.SHAPES[key.board_type]
+    shape = SHAPES[key.board_type]
     channels = arch.channels
     cells = len(geo.list_cells(shape))
     directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)

@@ -12,8 +12,8 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.elo_conversion import PLAYERS
 from ringrift_core.evaluation.gate import thresholds as win_rates
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 

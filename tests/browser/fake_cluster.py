@@ -8,20 +8,17 @@ from typing import Literal, get_args
 from pydantic import BaseModel
 
 from managers.cluster.download_reports import PendingNetDownload
-from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.hardware_reports import OWN_VERSIONS
-from managers.cluster.usage_history import MachineUsage, UsageSample
-from managers.events.event_journal import EventRow
-from managers.events.transition_text import ActivityLine, Importance
+from managers.cluster.usage_records import GpuEfficiency, MachineUsage, UsageSample
+from managers.events.records import ActivityLine, EventRow, Importance
 from managers.jobs.log_tails import LogTail
 from managers.rental.cost_report import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase
 from managers.report.diagnostics.advice_records import Advice, AdviceRow, Headline, RemedyButton
 from managers.report.diagnostics.advice_records import RemedyButton as Button
 from managers.report.explanations import describe_gpu_efficiency
-from managers.report.learning.listings import ChampionPeriodRow, ModelRow
 from managers.report.learning.live_curves import CurveSample, HeuristicWinRatePoint, LiveCurves, TrainingPoint
-from managers.report.learning.net_history import GateAblation, GateMatchup, NetAncestor
+from managers.report.learning.records import ChampionPeriodRow, GateAblation, GateMatchup, ModelRow, NetAncestor
 from managers.report.status_lists import SlowdownCause, WaitReasonRow
 from managers.report.status_records import (
     CandidateStage,

@@ -18,7 +18,7 @@ from typing import Any
 
 import yaml
 
-from managers.promotion.request_tickets import PromotionRequest
+from managers.promotion.records import PromotionRequest
 from p2p.node.manual_promotion import promote
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey

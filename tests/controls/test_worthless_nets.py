@@ -12,7 +12,8 @@ from managers.jobs.outcome_parser import parse_outcome
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.evaluation.matches.significance import compare_players
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey

@@ -5,10 +5,9 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from managers.events.event_journal import EventRow
+from managers.events.records import EventRow
 from managers.report.diagnostics.advice_records import AdviceRow, Headline, RemedyButton
-from managers.report.learning.listings import EloRow
-from managers.report.learning.net_history import GateMatchup, NetAncestor
+from managers.report.learning.records import EloRow, GateMatchup, NetAncestor
 from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from importlib import import_module
 
-from managers.promotion.request_tickets import PromotionRequest
+from managers.promotion.records import PromotionRequest
 from p2p.api.routes import find_route
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.released_names import ENTRIES, parse_attributes, parse_entry

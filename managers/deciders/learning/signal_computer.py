@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.deciders.learning.measured_gains import failed_candidate_streak
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
@@ -12,7 +13,6 @@ from ringrift_core.training.sample_reuse import spent_sample_budget
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped
 REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both margins, has regressed
-CANDIDATES_STUCK = 5  # this many failed candidates in a row make the next training run urgent
 
 
 class TrainingUrgency(StrEnum):

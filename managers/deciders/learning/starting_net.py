@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator, Mapping
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.geometry import SHAPES
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:

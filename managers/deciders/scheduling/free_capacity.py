@@ -4,11 +4,11 @@ import math
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
-from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.scheduling.job_resources import GB, job_devices_max, job_memory_bytes, uses_gpu
 from managers.deciders.scheduling.teams import is_preemptible, process_count
 from managers.deciders.scheduling.trial_scheduler import member_trial_slots
 from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.commands import Assign, Cancel, CommandPayload
 from managers.state.records.jobs import Job
 from managers.state.records.members import Member

@@ -9,6 +9,7 @@ from managers.state.records.tasks import TrainingTask
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
@@ -41,7 +42,7 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
         arch = NetArch.parse(size)
     except RulesError:
         return TRAINING_BYTES_MIN
-    cells = len(geometry.list_cells(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
+    cells = len(geometry.list_cells(SHAPES[ConfigKey.parse(task.game).board_type]))
     samples = task.batch // max(1, min(gpus, job_devices_max(task)))
     activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weights = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)

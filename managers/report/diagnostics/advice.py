@@ -8,11 +8,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
-from managers.cluster.gpu_efficiency import WasteCause
+from managers.cluster.usage_records import WasteCause
 from managers.report.diagnostics.advice_records import RESUME, Advice, AdviceRow, RemedyButton
 from managers.report.diagnostics.headline import AdviceEntry, choose_headline
 from managers.report.diagnostics.problems import LEARNING, join_reasons, own_conditions
-from managers.report.diagnostics.slowdowns import main_slowdown_cause
+from managers.report.diagnostics.slow_machines import main_slowdown_cause
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import FINDING_KINDS
 from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus

@@ -4,11 +4,11 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Literal, NamedTuple
 
-from managers.cluster.learning_watchdog import DUTY_OF_JOB
+from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.report import text_format
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
 from managers.report.diagnostics.problems import RECENT_S, own_conditions, plateau_start, unpaused_games
-from managers.report.learning.champion_strength import describe_strength, format_champion_elo
+from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
 from managers.runtime.condition import Condition, ConditionType

@@ -6,15 +6,14 @@ A status is a snapshot, so it cannot tell a restart or a retry from an outage. S
 
 from collections.abc import Iterator, Sequence
 
-from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
-from managers.events.transition_text import short_digest
+from managers.deciders.learning.limits import CANDIDATES_STUCK
+from managers.events.records import short_digest
 from managers.report import text_format
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import add_period, as_sentence, format_ago, format_since, join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import HEALTHY_STATES
-from managers.runtime.unschedulable_reasons import INTENDED, SILENT, infer_reason_code
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED, SILENT, infer_reason_code
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
 

@@ -12,7 +12,8 @@ from statistics import median_high
 
 from managers.cluster.hardware_reports import GpuReport, MachineReport
 from managers.cluster.heartbeat_table import NodesSnapshot
-from managers.report.status_lists import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
+from managers.report.diagnostics.slow_machines import SLOWING
+from managers.report.status_lists import CAUSE_KINDS, render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.text_format import count_with_noun, format_duration, join_names
 from managers.runtime import unschedulable_reasons as unschedulable
@@ -25,8 +26,6 @@ CLOCK_S = 60.0  # by which clocks may differ: nodes refuse calls of others that 
 SLOW_S = 1.0  # round trip of a heartbeat from which on a machine loses time with every file and command
 IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
 IDLE_SHARE = 0.25  # of a machine's cores; fewer may be idle, because a free GPU has a core kept for it
-SLOW_SHARE = 0.8  # of what a machine should play; above it the difference may be chance
-SLOWING = frozenset({"heat", "quota", "twin", "network"})  # causes with which a machine still gets jobs
 MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})  # reported with their figures
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
@@ -206,15 +205,6 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
 def runs_at_full_speed(row: NodeRow) -> bool:
     """Whether nothing holds a machine back now; a disk that will be full later does not."""
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
-
-
-def main_slowdown_cause(row: NodeRow) -> SlowdownCause | None:
-    """What holds back a machine that takes jobs; None for one that plays about what it should."""
-    if not row.alive or row.unfit or row.draining:
-        return None
-    if row.expected_per_h is not None and (row.games_per_h or 0.0) >= SLOW_SHARE * row.expected_per_h:
-        return None
-    return next((it for it in row.causes if it.kind in SLOWING), None)
 
 
 def find_oversubscribed_nodes(

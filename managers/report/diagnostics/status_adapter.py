@@ -5,11 +5,11 @@ Nodes before 0.4.0 send only `findings` and `waits`, and any node truncates the 
 
 from collections.abc import Iterable, Iterator
 
-from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.report.diagnostics.problems import derive_conditions
 from managers.report.status_lists import CANONICAL, FINDING_KINDS, FindingRow, WaitReasonRow
 from managers.report.status_records import NodeStatus
 from managers.runtime.condition import Condition, ConditionType, dedupe_conditions
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 
 
 def restore_conditions(status: NodeStatus) -> NodeStatus:

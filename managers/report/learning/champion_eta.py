@@ -16,7 +16,7 @@ from managers.report.learning.durations import (
     TimeEstimate,
 )
 from managers.report.status_records import CandidateStage, PredictedMilestone
-from managers.report.text_format import upper_first
+from managers.report.text_format import format_short_duration, upper_first
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
@@ -187,13 +187,6 @@ def pass_probability(learner: Learner) -> float | None:
     if len(latest) < VERDICTS_MIN:
         return None
     return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never 0 or 1
-
-
-def format_short_duration(seconds: float) -> str:
-    """A duration as a short text, in seconds, minutes or hours."""
-    if seconds < 90:
-        return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
 def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> PredictedMilestone:

@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 
 from managers.deciders.decision import failure_streak
-from managers.report.diagnostics.problems import champion_label, has_schedulable_workers, own_conditions
+from managers.report.diagnostics.problems import has_schedulable_workers, own_conditions
+from managers.report.learning.strength_text import describe_strength
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.runtime.condition import ConditionType
 from managers.runtime.service import ServiceState
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
 from managers.state.records.ladder_ratings import RatingTask
-from ringrift_core.evaluation.ratings.estimates import format_elo
 
 RATING_WAIT_MAX_S = 1800.0  # for which a command that has its champions waits for their ratings
 UNRATED_TEXTS = {  # by `unrated_reason`; each is the predicate of a sentence about the champion
@@ -59,22 +59,6 @@ def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameSta
     is_stuck = any(wait.game == game.game and wait.subject == "rating" for wait in stuck_work)
     if is_stuck or not has_schedulable_workers(status):
         yield "NoCompute"
-
-
-def format_champion_elo(champion: ChampionStatus) -> str:
-    """The Elo of a champion with its 95 % margin, its bound and its scale."""
-    if champion.elo is None:
-        return "unknown"
-    return format_elo(champion.elo, champion.elo_margin, champion.elo_bound, champion.elo_scale).replace("+-", "±")
-
-
-def describe_strength(champion: ChampionStatus, name: str = "") -> str:
-    """A clause such as `v4 wins 38 % against the bundled net (31-45 %, 200 games), Elo 1890 ± 40`."""
-    result = champion.unrated_text if champion.vs_bundled is None else champion.vs_bundled.summary
-    clause = f"{name or champion_label(champion)} {result}".rstrip()
-    if champion.elo is not None:
-        return f"{clause}, Elo {format_champion_elo(champion)}"
-    return clause if result else f"{clause}, not rated yet"  # nodes of 0.4.0 give no reason
 
 
 def describe_champions(status: NodeStatus) -> Iterator[str]:

@@ -15,8 +15,9 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
+from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.geometry import SHAPES, list_cells
+from ringrift_core.game.geometry import list_cells
 
 RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
 FEW_SAMPLES_FACTOR = 1.5  # with fewer, the range reaches this factor beyond them

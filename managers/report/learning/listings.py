@@ -2,81 +2,20 @@
 
 from collections import Counter
 from itertools import zip_longest
-from typing import Annotated
-
-from pydantic import ConfigDict, Field
 
 from managers.promotion.net_resolver import net_role
 from managers.promotion.net_versions import NetVersionResolver
+from managers.report.learning.records import ChampionPeriodRow, EloRow, ModelRow
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import net_status_reason
-from managers.state.records.base import StateRecord
 from managers.state.records.learners import Learner
 from managers.state.records.rating_lookups import elo_at_promotion, result_against_bundled
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
-from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound, EloScale
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.registry import ModelRegistry
 
 MODELS_MAX = 5000  # in a response
-
-
-class ChampionPeriodRow(StateRecord):
-    """A time in which a net was champion, in unix seconds."""
-
-    model_config = ConfigDict(validate_by_name=True, validate_by_alias=True, serialize_by_alias=True)
-
-    since: Annotated[float, Field(alias="from")]
-    until: float | None  # None: it is champion now
-
-
-class ModelRow(StateRecord):
-    """A net in a list."""
-
-    game: str
-    version: int | None  # `generation`, or `registry_version` on a node that was upgraded from 0.1 or 0.2
-    sha256: str
-    status: str  # as a candidate; "registered": it is in the registry but not in the state
-    role: str | None  # champion, current, previous, candidate or blocked: the first that fits
-    elo: float | None  # latest, with the gate's search; of a champion that is no longer rated: when it was promoted
-    elo_margin: float | None  # 95 %
-    at: float  # when it was added, unix seconds
-    size_bytes: int
-    arch: str | None
-    parent: str | None
-    path: str | None  # below models/
-    reason: str  # of its status, or why it is blocked
-    reigns: tuple[ChampionPeriodRow, ...] = ()  # when it was champion, the latest last
-    generation: int | None = None  # along its parents: the same on all nodes, and shared by nets of one parent
-    registry_version: int | None = None  # its number in this node's ModelRegistry
-    name: str = ""  # given by a user, and unique in the cluster
-    note: str = ""
-    vs_bundled: BundledNetResult | None = None
-    elo_scale: EloScale = "old"  # the same for all nets of a game; nodes of 0.4.0 send none
-    elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None  # once the ladder has taken over
-
-    @property
-    def filename(self) -> str:
-        """The name for a download; it contains no text of users."""
-        return f"{self.game}-v{self.version or 0}-{self.sha256[:12]}.pth"
-
-
-class EloRow(StateRecord):
-    """A rated agent: a net, or a player by rule, with this many simulations."""
-
-    sha256: str
-    sims: int | None
-    elo: float
-    margin: float  # 95 %
-    games: int  # of its rating; on the old scale, of the gauntlets and shadow tournaments that the state keeps
-    version: int | None  # of a net
-    role: str | None
-    vs_bundled: BundledNetResult | None = None  # this and the following as in ModelRow
-    elo_scale: EloScale = "old"
-    elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None
 
 
 def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, ...]) -> tuple[ModelRow, ...]:

@@ -2,65 +2,23 @@
 
 from collections.abc import Iterator
 from datetime import datetime
-from typing import Literal
 
 from managers.machine.node_folder import NodeFolder
+from managers.report.learning.records import GateAblation, GateMatchup, GateReport, NetAncestor
 from managers.state.cluster_state import ClusterState
-from managers.state.printable_line import Line
 from managers.state.records import tasks
-from managers.state.records.base import StateRecord
 from managers.state.records.jobs import Job
 from managers.state.records.learners import NetRecord
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS, GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.record_types import ModelVersion
 
 ANCESTORS_MAX = 500
 RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}  # the same in files and in reports
-
-
-class GateMatchup(tasks.OpponentResult):
-    """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
-
-    threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
-
-
-class GateAblation(tasks.AblationResult):
-    """A matchup that isolates a first net, and the share of first places that the net had to exceed."""
-
-    label: Line  # the opponent, for people
-    threshold: float | None
-
-
-class GateReport(StateRecord):
-    """The latest gauntlet of a net."""
-
-    sha256: str
-    game: str
-    version: int | None  # generation along its parents
-    outcome: Literal["passed", "failed", "undecided"]
-    reason: Line
-    at: float  # when it ended, unix seconds
-    rows: tuple[GateMatchup, ...]
-    ablations: tuple[GateAblation, ...] = ()  # played after `rows`, where released clients reject further opponents
-
-
-class NetAncestor(StateRecord):
-    """A net and what it was trained on; None: not known to this node."""
-
-    sha256: str
-    version: int | None  # generation along its parents
-    game: str
-    steps: int | None
-    games: int | None  # in the window of its training run, as the next two
-    rows: int | None
-    shards: int | None
-    seed: int | None
-    rules: str | None  # digest of the rules that it was trained by
-    at: float | None  # when it was trained
 
 
 def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:

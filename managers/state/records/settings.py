@@ -6,7 +6,7 @@ same state, so a change is validated before it is proposed (ringrift_core/config
 
 from collections.abc import Collection, Mapping
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field, StrictBool, StrictFloat, StrictInt, StrictStr
 
@@ -119,3 +119,6 @@ def add_revision(
     if len(merged) > KEYS_MAX or len(changed.model_dump_json(include={"values"}).encode()) > VALUES_BYTES_MAX:
         raise CommandRefused(RefusalCode.SETTINGS_TOO_LARGE, keys=KEYS_MAX, bytes=VALUES_BYTES_MAX)
     return changed
+
+
+GameAction = Literal["add", "pause", "resume", "remove"]

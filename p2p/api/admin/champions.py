@@ -30,7 +30,8 @@ from pathlib import Path
 from aiohttp import web
 from pydantic import TypeAdapter, ValidationError
 
-from managers.promotion.request_tickets import PromotionRequest, list_tickets
+from managers.promotion.records import PromotionRequest
+from managers.promotion.request_tickets import list_tickets
 from managers.promotion.results import last_evaluation, plan_gauntlet
 from managers.report.cluster_status import champion_install_status
 from managers.state.commands import SetSyncStrategy
@@ -47,6 +48,7 @@ from p2p.api.schemas.requests import (
     RollbackBaselineRequest,
     RollbackRequest,
 )
+from p2p.api.schemas.rollbacks import RollbacksResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import RulesError, StorageError
@@ -137,7 +139,7 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
     async def history(_request: web.Request) -> web.Response:
         events = await node.rollback.get_rollback_history(limit=HISTORY_MAX)
-        return json_response(responses.RollbacksResponse(rollbacks=events))
+        return json_response(RollbacksResponse(rollbacks=events))
 
     async def should_rollback(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))

@@ -9,7 +9,7 @@ from aiohttp import web
 from managers.promotion.net_importer import VERSION
 from managers.promotion.net_resolver import choose_free_name, normalize_name
 from managers.promotion.results import manual_gauntlet_options
-from managers.report.learning.listings import ModelRow
+from managers.report.learning.records import ModelRow
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet
 from managers.state.records.net_labels import (

@@ -14,10 +14,10 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import VERSION, model_path_for_digest
 from managers.promotion.net_versions import NetVersionResolver
-from managers.promotion.request_tickets import PromotionTicket, ticket_number
+from managers.promotion.records import PromotionTicket, RollbackResult
+from managers.promotion.request_tickets import ticket_number
 from p2p.api.admin.champions import (
     find_game_learner_for_net,
     find_net_file,

@@ -1,15 +1,15 @@
 """The routes below /admin."""
 
 from managers.experiments.schemas import AdoptRequest, ExperimentReport, ExperimentRequest
-from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.request_tickets import PromotionTicket
+from managers.promotion.records import PromotionTicket, RollbackResult
 from managers.rental.cost_report import BudgetChangeRequest, CostReport
-from managers.report.learning.listings import ModelRow
+from managers.report.learning.records import ModelRow
 from p2p.api.route_spec import GAME, QueryParam, Route, get, post
 from p2p.api.schemas import cluster_settings, nets, pipeline_triggers, requests, responses
 from p2p.api.schemas.cluster_settings import ConfigChangeResult, GameListChangeRequest, UndoRevisionRequest
 from p2p.api.schemas.requests import EmptyBody, PromoteRequest, RollbackRequest
 from p2p.api.schemas.responses import DaemonResponse, PromotionsResponse, SyncPlanResponse
+from p2p.api.schemas.rollbacks import RollbacksResponse
 from p2p.auth.principals import ADMINS, WATCHERS
 from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
 from p2p.membership.member_admin import MemberActionProgress, PauseDurationRequest
@@ -90,7 +90,7 @@ ADMIN_ROUTES = (
         responses.ChampionInstallsResponse,
         others=((200, RollbackResult), (202, PromotionTicket)),
     ),
-    get("/admin/rollback", "rollbacks, newest first", responses.RollbacksResponse, WATCHERS),
+    get("/admin/rollback", "rollbacks, newest first", RollbacksResponse, WATCHERS),
     get(
         "/admin/rollback/{game}",
         "whether the champion should be rolled back",

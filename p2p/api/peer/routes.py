@@ -23,7 +23,8 @@ from p2p.membership.liveness.heartbeat_sender import HeartbeatResponse
 from p2p.membership.member_admin import MemberActionProgress, SetPausedRequest
 from p2p.membership.upgrade_status import SupportedSchema
 from p2p.membership.voters.divergence import StateDigests
-from p2p.membership.voters.status_reports import VoterReport, VotersResponse
+from p2p.membership.voters.records import VotersResponse
+from p2p.membership.voters.status_reports import VoterReport
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
 from p2p.training.ddp_invitation import DdpInvitation
 from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef

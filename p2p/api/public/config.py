@@ -3,7 +3,7 @@
 from aiohttp import web
 
 from p2p.api.node_facade import NodeFacade
-from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.cluster_settings import ConfigResponse
 from p2p.api.threads import build_response_in_thread
 from p2p.transport.server.json_io import Handlers
 

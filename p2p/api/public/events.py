@@ -15,7 +15,7 @@ from aiohttp import web
 from managers.events.base import EventType, parse_event_type
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor, parse_cursor
 from managers.events.event_router import EventRouter
-from managers.events.transition_text import Importance
+from managers.events.records import Importance
 from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.requests import PublishEventRequest
 from p2p.api.schemas.responses import EventsResponse, PublishEventResponse

@@ -13,7 +13,8 @@ from aiohttp import web
 from managers.files.file_ref import FileKind, FileRef
 from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, UnknownNetError, resolve_net
 from managers.report.learning import net_history as provenance
-from managers.report.learning.listings import ModelRow, list_model_rows
+from managers.report.learning.listings import list_model_rows
+from managers.report.learning.records import GateReport, ModelRow, NetAncestor
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
 from p2p.api.auth_middleware import SENDER
@@ -99,7 +100,7 @@ class NetProvenanceLookup:
         self._peers = peers
         self._files = files
 
-    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> provenance.GateReport:
+    async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state = self._source.state
         game = row.game
@@ -119,7 +120,7 @@ class NetProvenanceLookup:
         text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
         raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
 
-    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[provenance.NetAncestor, ...]:
+    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[NetAncestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
         state = self._source.state
         registry = self._source.registry
@@ -131,7 +132,7 @@ class NetProvenanceLookup:
                 found.update(await self._fetch_remote_ancestors(gap))
         return tuple(found.values())
 
-    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, provenance.NetAncestor]:
+    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, NetAncestor]:
         """The net and its ancestors, as read from checkpoints by the first holder that responds."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):

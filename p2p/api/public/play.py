@@ -12,7 +12,8 @@ import orjson
 from aiohttp import web
 
 from managers.promotion.net_resolver import bundled_net_name, list_known_nets
-from managers.report.learning.listings import ModelRow, list_model_rows
+from managers.report.learning.listings import list_model_rows
+from managers.report.learning.records import ModelRow
 from managers.serving.champion_ratings import build_player_rating
 from managers.serving.play_process import PlayProcessClient
 from p2p.api.node_facade import NodeFacade

@@ -3,14 +3,14 @@
 from managers.experiments.schemas import ExperimentList, ExperimentReport
 from managers.rental.cost_report import CostReport
 from managers.report.diagnostics.advice_records import Advice
-from managers.report.learning.listings import ModelRow
 from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import LearningCurves
 from managers.report.status_records import NodeStatus
 from p2p.api.probes import ProbeResponse
 from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
 from p2p.api.schemas import nets, requests, responses
-from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
+from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory, ConfigResponse
 from p2p.api.schemas.requests import EmptyBody, LessonPliesRequest, LoginRequest, NewGameRequest, PlyRequest
 from p2p.api.schemas.responses import EventsResponse, HealthResponse, LoginResponse
 from p2p.auth.principals import EVERYBODY, READERS
@@ -186,7 +186,7 @@ PUBLIC_ROUTES = (
         get("/models/{sha256}/file", "download any net that an online node has; accepts a byte Range", None, READERS)
     ),
     get("/elo", "ratings", responses.EloResponse, queries=GAME),
-    deny_guests(get("/config", "settings, and where each of them was set", responses.ConfigResponse, READERS)),
+    deny_guests(get("/config", "settings, and where each of them was set", ConfigResponse, READERS)),
     deny_guests(
         get("/config/cluster", "the cluster-wide settings, their revision, and this node's local values", ClusterConfig)
     ),

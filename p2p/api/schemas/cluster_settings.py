@@ -4,11 +4,11 @@ from typing import Annotated
 
 from pydantic import Field, StrictBool, StrictInt
 
-from managers.deciders.settings_changes import GameAction
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord, Time
 from managers.state.records.settings import (
     KEYS_MAX,
+    GameAction,
     SettingsChangeSource,
     SettingValue,
     SettingValues,
@@ -106,3 +106,10 @@ class ClusterConfig(StateRecord):
     settings: tuple[ClusterSetting, ...]
     local: SettingValues  # the explicit values with which this node started
     ignored: tuple[str, ...] | None  # keys of `local` that did not take effect; None: not decided yet
+
+
+class ConfigResponse(StateRecord):
+    """The settings, and where each of them was set."""
+
+    settings: dict[str, object]
+    provenance: dict[str, str]

@@ -4,8 +4,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.promotion.request_tickets import ModelPath
-from managers.report.learning.listings import ModelRow
+from managers.promotion.records import ModelPath
+from managers.report.learning.records import ModelRow
 from managers.state.records.base import Digest, StateRecord
 from managers.state.records.net_labels import NetNote
 

@@ -6,7 +6,7 @@ from typing import Annotated, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from managers.events.base import Reason
-from managers.promotion.request_tickets import ModelPath, PromotionRequest
+from managers.promotion.records import ModelPath, PromotionRequest
 from managers.state.records.base import Name, StateRecord, Text
 from p2p.auth.token_credentials import CHARS_MAX
 from p2p.transport.server.error_responses import RequestError

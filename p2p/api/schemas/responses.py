@@ -2,21 +2,18 @@
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from managers.cluster.usage_history import MachineUsage, UsageSeries
-from managers.events.event_journal import EventRow
+from managers.cluster.usage_records import MachineUsage, UsageSeries
+from managers.events.records import EventRow
+from managers.files.records import PlannedDownload
 from managers.jobs.log_tails import LogTail
-from managers.promotion.request_tickets import PromotionTicket
-from managers.promotion.results import DryRunGauntletPlan, PromotionResult
-from managers.report.job_details import JobDetail
-from managers.report.learning.listings import EloRow, ModelRow
-from managers.report.learning.net_history import GateReport, NetAncestor
+from managers.promotion.records import DryRunGauntletPlan, PromotionResult, PromotionTicket
+from managers.report.job_records import JobDetail
+from managers.report.learning.records import EloRow, GateReport, ModelRow, NetAncestor
 from managers.report.status_records import DaemonRow, JobStatusRow, NetInstallStatus, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
-from p2p.exchange.replication.sync_progress import PlannedDownload
-from ringrift_core.registry import RollbackEvent
 
 
 class HealthResponse(Health):
@@ -165,13 +162,6 @@ class EloResponse(StateRecord):
     games: dict[str, tuple[EloRow, ...]]
 
 
-class ConfigResponse(StateRecord):
-    """The settings, and where each of them was set."""
-
-    settings: dict[str, object]
-    provenance: dict[str, str]
-
-
 class LoginResponse(StateRecord):
     """Whose permissions the session has."""
 
@@ -215,12 +205,6 @@ class PromotionsResponse(StateRecord):
 
     requests: tuple[PromotionTicket, ...]
     last_evaluation: PromotionResult | None
-
-
-class RollbacksResponse(StateRecord):
-    """Rollbacks, newest first."""
-
-    rollbacks: tuple[RollbackEvent, ...]
 
 
 class ShouldRollbackResponse(StateRecord):

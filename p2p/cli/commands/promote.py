@@ -71,7 +71,7 @@ def promote(
         raise typer.BadParameter("--to-version needs --rollback")
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
-    from managers.promotion.request_tickets import PromotionRequest
+    from managers.promotion.records import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
     from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.cli.promotion_target import find_rollback_game, locate_model, resolve_rollback_target

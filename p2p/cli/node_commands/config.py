@@ -56,7 +56,7 @@ def show_settings(
     if as_json:
         typer.echo(content)
     else:
-        from p2p.api.schemas.responses import ConfigResponse
+        from p2p.api.schemas.cluster_settings import ConfigResponse
         from p2p.cli.views.settings import format_settings
 
         typer.echo("\n".join(format_settings(parse_response(ConfigResponse, content), path)))

@@ -19,7 +19,7 @@ from p2p.cli.target_node import (
 )
 
 if TYPE_CHECKING:
-    from managers.report.learning.listings import ModelRow
+    from managers.report.learning.records import ModelRow
     from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.client.nets import NetClient
 

@@ -256,8 +256,8 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
 
 def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, how to play against them, and their strength."""
-    from managers.report.learning.champion_eta import format_short_duration
     from managers.report.learning.champion_strength import describe_champions
+    from managers.report.text_format import format_short_duration
 
     wall = format_short_duration(result.seconds)
     cpu = format_short_duration(cpu_s)

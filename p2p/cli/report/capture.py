@@ -14,8 +14,8 @@ from pydantic import BaseModel
 
 from managers.rental.cost_report import CostReport
 from managers.report.diagnostics.advice_records import Advice
-from managers.report.learning.listings import ModelRow
 from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import LearningCurves
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.api.schemas import responses

@@ -5,17 +5,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from statistics import fmean
 
-from managers.cluster.usage_history import RESOURCES
+from managers.cluster.usage_records import RESOURCES
 from managers.events.catalog import INCIDENT_TYPES
-from managers.events.event_journal import EventRow
-from managers.report.learning.champion_eta import format_short_duration
-from managers.report.learning.listings import ModelRow
+from managers.events.records import EventRow
+from managers.report.learning.records import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
+from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from p2p.api.schemas.responses import NodeUsageRow
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.status import format_bundled_result
-from p2p.membership.voters.status_reports import VoterRow, VotersResponse
+from p2p.membership.voters.records import VoterRow, VotersResponse
 from ringrift_core.evaluation.ratings.estimates import format_elo
 
 UNKNOWN = "unknown"

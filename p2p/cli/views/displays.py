@@ -18,7 +18,7 @@ from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from p2p.cli.views.status import StatusRenderFunctions, StatusT, format_activity_line

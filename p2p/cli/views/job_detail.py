@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator, Mapping
 
 from managers.jobs.log_tails import LogTail
-from managers.report.job_details import JobDetail
-from managers.report.learning.champion_eta import format_short_duration
+from managers.report.job_records import JobDetail
+from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from p2p.cli.views.cluster_tables import DIGEST_CHARS, LINE_CHARS_MAX, MIB, format_time
 

@@ -7,9 +7,9 @@ from pydantic import Field
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.events.transition_text import short_digest
-from managers.report.learning.champion_eta import format_short_duration
+from managers.events.records import short_digest
 from managers.report.status_records import NodeStatus
+from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay

@@ -4,8 +4,13 @@ from collections.abc import Iterator, Mapping, Set
 from datetime import UTC, datetime
 
 from managers.state.schema import FINALIZE_COMMAND
-from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigChangeResult, ConfigHistory, SettingChange
-from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.cluster_settings import (
+    ClusterConfig,
+    ConfigChangeResult,
+    ConfigHistory,
+    ConfigResponse,
+    SettingChange,
+)
 from p2p.cli.views.cluster_tables import format_value
 from ringrift_core.config.settings_catalog import all_settings, unknown_setting_error
 

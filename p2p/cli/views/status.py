@@ -10,17 +10,17 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.events.transition_text import ActivityLine, short_digest
+from managers.events.records import ActivityLine, short_digest
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.status_adapter import restore_conditions
-from managers.report.learning.champion_eta import format_short_duration
-from managers.report.learning.champion_strength import describe_strength, format_champion_elo
+from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
+from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
-from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 RECENT_MAX = 8  # outcomes that are shown

@@ -25,6 +25,7 @@ from managers.deciders.learning.promotion_controller import newest_passed_net
 from managers.deciders.learning.traffic_budgets import should_install_champions
 from managers.essentials import essential_nets
 from managers.files.file_ref import FileKind
+from managers.files.records import PlannedDownload
 from managers.local_node import LocalNode
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionType
@@ -33,7 +34,7 @@ from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.tasks import GauntletOutcome
 from p2p.exchange.context import FileExchangeContext, champion_digests, current_leader
-from p2p.exchange.replication.sync_progress import PlannedDownload, SyncPassTracker
+from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.retention.net_eviction import experiment_nets
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError

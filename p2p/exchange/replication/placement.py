@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from managers.files.file_ref import FileRef
-from managers.files.shard_table import MissingShards
+from managers.files.records import MissingShards
 
 ROWS_MAX = 50
 REPLICAS = 2

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator
 
 from managers.files.file_ref import FileRef
+from managers.files.records import PlannedDownload
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
@@ -28,7 +29,7 @@ from p2p.exchange.replication.placement import (
     missing_assigned_shards,
     superseded_shards,
 )
-from p2p.exchange.replication.sync_progress import PlannedDownload, SyncPassTracker
+from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 

@@ -3,8 +3,6 @@
 import asyncio
 from dataclasses import dataclass, field
 
-from managers.state.records.base import StateRecord
-
 PROBLEMS_MAX = 20
 
 
@@ -47,13 +45,3 @@ class SyncPassTracker:
         except TimeoutError:
             return False
         return True
-
-
-class PlannedDownload(StateRecord):
-    """A file that is not here yet."""
-
-    kind: str  # net, shard or gauntlet
-    game: str
-    name: str  # its SHA-256, or the first digits
-    size_bytes: int | None = None  # None: not known yet
-    nodes: tuple[str, ...]  # that have it, as far as is known

@@ -18,8 +18,8 @@ from pydantic import ValidationError
 
 from managers.events.base import Event
 from managers.events.catalog import make_event_by_name
-from managers.events.event_journal import EventRow
 from managers.events.event_router import EventRouter
+from managers.events.records import EventRow
 from managers.events.transition_events import SOURCE
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource

@@ -17,7 +17,8 @@ from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, SignedRequestSender
 from p2p.consensus.voter_replica import RaftConsensus
 from p2p.membership.join.bootstrap import list_voter_contacts
-from p2p.membership.voters.status_reports import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
+from p2p.membership.voters.records import VOTERS_MAX, VotersResponse
+from p2p.membership.voters.status_reports import VoterReport, merge_voter_reports
 from p2p.transport.client.signed_calls import CallError
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly

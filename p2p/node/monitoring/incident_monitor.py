@@ -16,7 +16,7 @@ from managers.events.catalog import (
     NodeRestartedAfterCrash,
 )
 from managers.events.incident_persistence import IncidentHistory
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.report.diagnostics.incident_debouncing import (
     IncidentChange,
     IncidentTracker,

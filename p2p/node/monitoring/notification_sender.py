@@ -15,7 +15,7 @@ from managers.local_node import LocalNode
 from managers.report.diagnostics.headline import describe_new_champion
 from managers.report.diagnostics.notification_planning import NOTIFY_AFTER_S, Notification, NotificationLogEntry
 from managers.report.diagnostics.outages import RESTART_S, OutageDetector
-from managers.report.learning.champion_strength import describe_strength
+from managers.report.learning.strength_text import describe_strength
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState

@@ -3,7 +3,6 @@
 Servers accept TLS 1.2 and newer. The key file must not be encrypted or world-readable.
 """
 
-import ipaddress
 import ssl
 import stat
 from collections.abc import Sequence
@@ -14,6 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from p2p.auth.private_files import EXPOSED_ADVICE
+from ringrift_core.config.address_parsing import is_loopback_host
 from ringrift_core.config.environment import ConfigError
 
 EVERYBODY_READS = 0o004
@@ -134,14 +134,6 @@ def plain_http_warning(host: str, *, tls: bool, token: bool) -> str | None:
         f"tokens are sent over plain HTTP to {host}, so anyone on the network path can read and use them; set "
         "node.tls_cert and node.tls_key, or listen on 127.0.0.1 and use a tunnel"
     )
-
-
-def is_loopback_host(host: str) -> bool:
-    """Whether a host can only be this machine: `localhost` or a loopback address."""
-    try:
-        return ipaddress.ip_address(host.strip("[]")).is_loopback
-    except ValueError:
-        return host.lower() == "localhost"
 
 
 def _reject_encrypted_key() -> str:

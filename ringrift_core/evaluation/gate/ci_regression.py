@@ -17,7 +17,8 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.evaluation.gate.ablations import candidate_in_matchup
-from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.roles import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, matchup_rules
 from ringrift_core.evaluation.matches.runner import play_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game

@@ -17,8 +17,9 @@ from ringrift_core.evaluation.gate import distributed_matchup as distributed
 from ringrift_core.evaluation.gate import gauntlet_result
 from ringrift_core.evaluation.gate import thresholds as win_rates
 from ringrift_core.evaluation.gate.ablations import ablation_roles, candidate_in_matchup
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.matches.match_file import MatchAgent, write_match
 from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks

@@ -14,8 +14,9 @@ from pydantic import Field, model_validator
 
 from ringrift_core.evaluation import result_files
 from ringrift_core.evaluation.gate.ablations import ablation_roles
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS, OpponentRole, PassRule
+from ringrift_core.evaluation.gate.thresholds import PassRule
 from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef, fits_v1_format
 from ringrift_core.game.config_key import ConfigKey
 

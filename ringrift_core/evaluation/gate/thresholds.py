@@ -11,33 +11,11 @@ from math import pi
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, to_multiplayer_win_rate
+from ringrift_core.evaluation.gate.roles import OpponentRole
 
 ALPHA = 0.05  # probability that any candidate no better than the champion is promoted during its reign
 BETA = 0.05  # probability that a matchup fails a candidate as strong as H1
 GAMES_MIN = 50  # default minimum of games against an opponent before a decision
-
-
-class OpponentRole(StrEnum):
-    """The opponents of a candidate, in the order in which it plays them."""
-
-    RANDOM = "random"
-    HEURISTIC = "heuristic"
-    NO_SOLVER = "no_solver"  # the heuristic again, while the candidate searches without the turn solver
-    NO_NET = "no_net"  # the candidate's own search with a uniform evaluator
-    CHAMPION = "champion"
-    ANCHOR = "anchor"  # the best net so far and other nets that were beaten before: one matchup each
-
-    @property
-    def label(self) -> str:
-        """The opponent's name in a sentence."""
-        return ABLATIONS.get(self, self.value)
-
-
-# Matchups that take away one part of the player, with their labels. Only a first champion plays them.
-ABLATIONS = {
-    OpponentRole.NO_SOLVER: "heuristic with the solver off",
-    OpponentRole.NO_NET: "the search without a net",
-}
 
 
 class PassRule(StrEnum):

@@ -13,7 +13,8 @@ import numpy as np
 
 from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.gate.thresholds import OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.roles import OpponentRole
+from ringrift_core.evaluation.gate.thresholds import matchup_rules
 from ringrift_core.evaluation.matches.match_file import MatchAgent
 from ringrift_core.evaluation.ratings.joint_fit import ANCHOR, AnchorConnectivity, FittedRatings, fit_ratings
 from ringrift_core.evaluation.ratings.outcomes import GameTally

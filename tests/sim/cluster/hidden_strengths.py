@@ -24,15 +24,9 @@ from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as StoredRow
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import (
-    ABLATIONS,
-    BETA,
-    GateThresholds,
-    OpponentRole,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate.thresholds import BETA, GateThresholds, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST

@@ -12,7 +12,8 @@ from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.gate import thresholds
-from ringrift_core.evaluation.gate.thresholds import ABLATIONS, MatchupTestSpec, OpponentRole, PassRule
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
+from ringrift_core.evaluation.gate.thresholds import MatchupTestSpec, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 

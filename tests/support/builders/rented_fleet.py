@@ -1,8 +1,9 @@
 """Rented machines that play, count and train through real commands, while an RentedGpuEfficiencyMeter polls them."""
 
-from managers.cluster.gpu_efficiency import POLL_S, GpuEfficiency, RentedGpuEfficiencyMeter
+from managers.cluster.gpu_efficiency import POLL_S, RentedGpuEfficiencyMeter
 from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
+from managers.cluster.usage_records import GpuEfficiency
 from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus

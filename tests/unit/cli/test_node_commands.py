@@ -9,18 +9,12 @@ from pydantic import BaseModel
 from typer.testing import CliRunner
 
 from managers.cluster.hardware_reports import GpuReport, NodeVersions
-from managers.report.learning.listings import ModelRow
+from managers.report.learning.records import ModelRow
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
-from p2p.api.schemas.responses import (
-    ConfigResponse,
-    DaemonResponse,
-    DaemonsResponse,
-    JobsResponse,
-    ModelsResponse,
-    NodesResponse,
-)
+from p2p.api.schemas.cluster_settings import ConfigResponse
+from p2p.api.schemas.responses import DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
 from p2p.cli.node import main as node_main
@@ -28,7 +22,7 @@ from p2p.cli.node_commands.status import watch_status
 from p2p.cli.shared_options import parse_peers_option
 from p2p.cli.views.settings import format_settings
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
-from p2p.membership.voters.status_reports import VoterRow, VotersResponse
+from p2p.membership.voters.records import VoterRow, VotersResponse
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings

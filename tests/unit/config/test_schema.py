@@ -22,8 +22,8 @@ from ringrift_core.config.settings_sections import (
 )
 from ringrift_core.evaluation.gate.gauntlet import GauntletSettings
 from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
+from ringrift_core.game.board_types import BOARD_TYPES as BOARDS
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
 from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.registry import RollbackThresholds

@@ -6,8 +6,8 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Board
 from ringrift_core.game.actions import ActionKind, GameAction
+from ringrift_core.game.board_types import BOARD_TYPES
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.geometry import BOARD_TYPES
 
 BOARDS = [Board.of(board_type) for board_type in BOARD_TYPES]
 boards = pytest.mark.parametrize("board", BOARDS, ids=BOARD_TYPES)

@@ -14,14 +14,9 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
+from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt
-from ringrift_core.evaluation.gate.thresholds import (
-    ABLATIONS,
-    GateThresholds,
-    OpponentRole,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.matches.match_file import OpeningBookRef
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import UNIFORM_DIGEST

@@ -5,8 +5,8 @@ import torch
 from torch import Tensor, nn
 
 from ringrift_core.errors import RulesError
+from ringrift_core.game.board_types import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import grow_net

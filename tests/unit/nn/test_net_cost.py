@@ -6,8 +6,8 @@ import pytest
 import torch
 
 from managers.state.schema1.architectures import guess_arch
+from ringrift_core.game.board_types import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn import input_features
 from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.nn.formats.checkpoint import save_checkpoint

@@ -19,14 +19,9 @@ from ringrift_core.evaluation.gate.gauntlet_result import (
     SearchParameters,
     overall_verdict,
 )
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import (
-    GateThresholds,
-    OpponentRole,
-    PassRule,
-    alpha_for_nth_candidate,
-    matchup_rules,
-)
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, PassRule, alpha_for_nth_candidate, matchup_rules
 from ringrift_core.evaluation.matches.match_file import MatchAgent, OpeningBookRef
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey

@@ -17,9 +17,9 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, EVERYTHING, REQUESTED_PROMOTIONS, Pipeline
-from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.request_tickets import PromotionRequest, PromotionTicket, TicketStatus, ticket_number
-from managers.promotion.results import PromotionResult, plan_gauntlet
+from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, RollbackResult, TicketStatus
+from managers.promotion.request_tickets import ticket_number
+from managers.promotion.results import build_dry_run_job, plan_gauntlet
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.tasks import OpponentResult, SelfplayTask
@@ -319,7 +319,7 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 def job_of(spec: GauntletSpec, nets: list[SavedNet]) -> Any:
     world = GauntletState()
     world.force_promote(nets[0].sha256)
-    return plan_gauntlet(world.learner(), Settings(), spec.games, spec.search).to_job(nets[1].sha256, 1)
+    return build_dry_run_job(plan_gauntlet(world.learner(), Settings(), spec.games, spec.search), nets[1].sha256, 1)
 
 
 # ---- with a loop ----

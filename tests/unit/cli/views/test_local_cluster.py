@@ -9,7 +9,8 @@ from rich.console import Console
 
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeat_table import NodesSnapshot
-from managers.events.transition_text import ActivityLine, describe_transitions
+from managers.events.records import ActivityLine
+from managers.events.transition_text import describe_transitions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
 from managers.state.commands import Join

@@ -7,7 +7,7 @@ import threading
 from rich.console import Console
 
 from managers.deciders.decision import wait_condition
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.jobs.progress_summary import JobProgress
 from managers.promotion.installer import champion_file_condition
 from managers.report.node_status import JobActivity, StatusInputs, build_node_status

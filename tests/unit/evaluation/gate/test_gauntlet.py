@@ -16,8 +16,9 @@ from ringrift_core.evaluation.gate.gauntlet import (
     gauntlet_opponents,
 )
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.gate.verification import check_gauntlet
 from ringrift_core.evaluation.matches.match_file import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook

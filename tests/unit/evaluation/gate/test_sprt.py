@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.confidence_intervals import clopper_pearson
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome, _wealth_factors
-from ringrift_core.evaluation.gate.thresholds import OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.thresholds import matchup_rules
 
 BLOCKS_MAX = 20_000
 shares = (

@@ -6,12 +6,12 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import (
     DEFAULT_THRESHOLDS,
     GAMES_MIN,
     GateThresholds,
-    OpponentRole,
     PassRule,
     alpha_for_nth_candidate,
     matchup_rules,

@@ -9,8 +9,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate import verification
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.evaluation.gate.verification import check_gauntlet, check_match
 from ringrift_core.evaluation.matches.match_file import OpeningBookRef, StoredMatch, read_match, write_match
 from ringrift_core.game.config_key import ConfigKey

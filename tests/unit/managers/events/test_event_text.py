@@ -10,7 +10,7 @@ from managers.events.base import DataEventType, Event
 from managers.events.catalog import EVENTS, make_event_by_name
 from managers.events.event_journal import EventFilter
 from managers.events.event_text import describe_event, event_importance
-from managers.events.transition_text import Importance
+from managers.events.records import Importance
 from tests.support.builders.cluster_state import GAME, digest
 
 VALUES: dict[str, object] = {

@@ -12,14 +12,9 @@ import pytest
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.request_tickets import (
-    PromotionRequest,
-    PromotionTicket,
-    TicketStatus,
-    list_tickets,
-    ticket_number,
-)
-from managers.promotion.results import PromotionResult, manual_gauntlet_options, plan_gauntlet
+from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, TicketStatus
+from managers.promotion.request_tickets import list_tickets, ticket_number
+from managers.promotion.results import build_dry_run_job, manual_gauntlet_options, plan_gauntlet
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import (
     AddNet,
@@ -375,7 +370,7 @@ def test_a_plan_is_the_gauntlet_that_would_be_queued():
     world = GauntletState()
     world.force_promote(A, B)
     plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.common_search_version)
-    assert plan.to_job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
+    assert build_dry_run_job(plan, C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
 
 def test_more_games_than_the_settings_allow_at_most_raise_that_too():

@@ -2,7 +2,7 @@
 
 from rich.console import Console
 
-from managers.cluster.gpu_efficiency import WasteCause
+from managers.cluster.usage_records import WasteCause
 from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.explanations import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX

@@ -9,7 +9,8 @@ from managers.cluster.download_reports import ChampionInstallReports, PendingNet
 from managers.cluster.hardware_reports import GPUS_MAX, OWN_VERSIONS, NodeGpus
 from managers.cluster.heartbeat_table import NodeReport, NodesSnapshot
 from managers.deciders.decision import wait_condition
-from managers.events.transition_text import ActivityLine, describe_transitions
+from managers.events.records import ActivityLine
+from managers.events.transition_text import describe_transitions
 from managers.jobs.progress_summary import JobProgress
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.resource_monitor import ResourceSnapshot

@@ -10,7 +10,7 @@ import pytest
 import p2p.client
 from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodesSnapshot
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionResult
 from managers.report.cluster_status import build_node_rows
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.state.cluster_state import ClusterState

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import p2p.client
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
 from managers.state.reducers.counters import count_promotions

@@ -1,7 +1,7 @@
 """What is wrong, what it costs, and a remedy that there is."""
 
-from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
-from managers.files.shard_table import MissingShards
+from managers.deciders.learning.limits import CANDIDATES_STUCK
+from managers.files.records import MissingShards
 from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES

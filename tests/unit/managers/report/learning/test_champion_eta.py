@@ -8,11 +8,11 @@ from managers.report.learning.champion_eta import (
     VERDICTS_MIN,
     EtaEstimator,
     SelfplayRate,
-    format_short_duration,
     pass_probability,
     predict_milestones,
 )
 from managers.report.learning.durations import UNKNOWN, FallbackDurationModel, TimeEstimate
+from managers.report.text_format import format_short_duration
 from managers.state.commands import HaltAll, Join
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node

@@ -22,7 +22,7 @@ from p2p.cli.views.status import game_configs_table
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
-from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.champion_ratings import RESULT, build_status, queue_rating, rate_champion
 from tests.support.builders.cluster_state import GAME, START, A, B, C, gauntlet_outcome

@@ -18,8 +18,7 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, Pipeline
-from managers.promotion.request_tickets import PromotionRequest
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionRequest, PromotionResult
 from managers.state.state_machine import StateMachine
 from p2p.api.admin.champions import promote_rollback_handlers
 from p2p.api.server import build_route_defs

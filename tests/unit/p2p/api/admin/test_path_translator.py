@@ -10,10 +10,9 @@ from typing import Any
 import pytest
 
 from managers.pipeline import Pipeline
-from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.request_tickets import PromotionRequest, PromotionTicket, ticket_number
-from managers.promotion.results import PromotionResult
+from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, RollbackResult
+from managers.promotion.request_tickets import ticket_number
 from p2p.api.admin import path_translator
 from p2p.api.admin.path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
 from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from managers.promotion import manual_promotion
+from managers.promotion.records import PromotionRequest, PromotionTicket
 from managers.promotion.request_log import RequestLog
-from managers.promotion.request_tickets import PromotionRequest, PromotionTicket, ticket_number
+from managers.promotion.request_tickets import ticket_number
 from tests.unit.p2p.api.admin.test_path_translator import follower, told
 from tests.unit.p2p.api.admin.test_promotion_api import HEX8, asked, get, post
 from tests.unit.registry.nets import family

@@ -3,14 +3,8 @@
 import tracemalloc
 
 from managers.cluster.hardware_reports import GpuReport, NodeResources
-from managers.cluster.usage_history import (
-    CLUSTER,
-    MachineUsage,
-    UsageHistory,
-    downsample,
-    pack_heartbeat_usage,
-    unpack_sample,
-)
+from managers.cluster.usage_history import CLUSTER, UsageHistory, downsample, pack_heartbeat_usage, unpack_sample
+from managers.cluster.usage_records import MachineUsage
 from p2p.api.public.nodes import build_cluster_usage
 from tests.support.builders.cluster_state import selfplay, single_node
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.events.transition_text import ActivityLine
+from managers.events.records import ActivityLine
 from p2p.node.http_server import log_outcome
 from p2p.node.monitoring import coordination_log
 from p2p.node.monitoring.coordination_log import (

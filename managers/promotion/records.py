@@ -1,0 +1,109 @@
+"""The requests and results of manual promotions and rollbacks. Clients import them too."""
+
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from managers.state.records import tasks
+from managers.state.records.base import Count, Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
+from managers.state.schema import field_added_in_schema
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
+from ringrift_core.game.config_key import ConfigKey
+
+PATH_CHARS_MAX = 4096  # as on Linux; every status shows it
+ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
+
+
+class PromotionRequest(StateRecord):
+    """A request to promote a net."""
+
+    model_path: ModelPath
+    board_type: str
+    num_players: int
+    gauntlet_games: Annotated[int, Field(ge=1, le=1_000_000)] | None = None
+    force: bool = False
+    reason: Text = ""  # for a forced promotion
+
+    @staticmethod
+    def from_key(key: ConfigKey, model_path: str | Path, **more: object) -> "PromotionRequest":
+        """The request for a net of this configuration."""
+        where = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
+        return PromotionRequest.model_validate({**where, **more})
+
+    @property
+    def config_key(self) -> ConfigKey:
+        """The configuration that the net is for; RulesError if it is unknown."""
+        return ConfigKey(self.board_type, self.num_players)
+
+
+class TicketStatus(StrEnum):
+    """The stages of a promotion request."""
+
+    WAITING = "waiting"
+    WORKING = "working"
+    DONE = "done"
+
+
+class PromotionResult(StateRecord):
+    """Whether a net became champion, why, and what was played."""
+
+    game: Game
+    promoted: bool
+    passed: bool = False  # its gauntlet
+    dry_run: bool = False
+    how: Literal["gate", "manual"] = "gate"
+    sha256: Digest | None = None
+    replaces: Digest | None = None  # the champion that it played against, or replaced
+    canonical_path: str | None = None  # where it is installed
+    failure_reason: Text | None = None
+    remark: Text = ""
+    win_rates: dict[str, tasks.Share] = Field(default_factory=dict)  # by opponent
+    met: tuple[tasks.OpponentResult, ...] = ()
+    gauntlet: Stem | None = None  # the stored result
+    elo: Elo | None = None
+    elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # 95 %
+    elo_bound: EloBound | None = field_added_in_schema(3, None)
+    vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
+    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())  # what a first net plays after `met`
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether the command exits with 0: the net was promoted or, in a dry run, has passed its gauntlet."""
+        return self.promoted or (self.dry_run and self.passed)
+
+
+class DryRunGauntletPlan(StateRecord):
+    """The gauntlet that a net which is not in the state yet would get now; used for dry runs."""
+
+    game: Game
+    champion: Digest | None
+    anchors: tuple[Digest, ...]
+    candidate_number: Annotated[int, Field(ge=1)]
+    form: tasks.GauntletOptions
+    search: SearchVersion = field_added_in_schema(2, 1)
+
+
+class PromotionTicket(StateRecord):
+    """A numbered promotion request with its progress and result."""
+
+    number: Count
+    request: PromotionRequest
+    progress: TicketStatus = TicketStatus.WAITING
+    result: PromotionResult | None = None
+    error: Text = ""  # why no result exists
+
+
+class RollbackResult(StateRecord):
+    """The result of a request to roll back."""
+
+    model_id: Game
+    success: bool
+    from_version: Count | None = None
+    from_sha256: Digest | None = None
+    to_version: Count | None = None
+    to_sha256: Digest | None = None
+    reason: Text = ""
+    failure_reason: Text | None = None
+    canonical_path: str | None = None  # where the net is installed again
