@@ -25,7 +25,13 @@ from pathlib import Path
 
 import psutil
 
-from ringrift_core.config.environment import FALLBACK_CACHE, cache_dir, fallback_cache_dir
+from ringrift_core.config.environment import (
+    FALLBACK_CACHE,
+    cache_dir,
+    copy_environment,
+    fallback_cache_dir,
+    without_secrets,
+)
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
@@ -231,7 +237,9 @@ def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_s
     with ExitStack() as stack:
         lines = stack.enter_context(os.fdopen(reader))
         with os.fdopen(writer) as shared:
-            workers = [stack.enter_context(subprocess.Popen([*command, *it], stdout=shared)) for it in groups]  # noqa: S603
+            environment = without_secrets(copy_environment())
+            start_worker = partial(subprocess.Popen, env=environment, stdout=shared)  # noqa: TID251
+            workers = [stack.enter_context(start_worker([*command, *group])) for group in groups]
         for done, line in enumerate(lines, start=1):
             if not line.endswith(f"{CACHE_HIT_TEXT}\n"):
                 write(f"kernels: {done} of {count}, {line.rstrip()}")

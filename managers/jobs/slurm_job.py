@@ -11,7 +11,6 @@ import hashlib
 import json
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,6 +18,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.slurm_channel import SlurmSharedFiles
+from managers.runtime.child_processes import run_child
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, exit_with_parent
@@ -50,10 +50,10 @@ class SlurmError(Exception):
 def run_slurm_command(*args: str) -> str:
     """The output of a command of Slurm."""
     try:
-        done = subprocess.run(args, capture_output=True, text=True, timeout=CALL_S, check=False)  # noqa: S603
+        done = run_child(args, CALL_S)
     except FileNotFoundError:
         raise SlurmError(NOT_INSTALLED.format(program=args[0])) from None
-    except (OSError, subprocess.TimeoutExpired) as error:
+    except OSError as error:  # includes the timeout
         raise SlurmError(f"{args[0]}: {error}") from None
     if done.returncode != 0:
         raise SlurmError(f"{args[0]}: {done.stderr.strip() or done.returncode}")

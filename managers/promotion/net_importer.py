@@ -6,7 +6,6 @@ A request can name only files under the node's `models/`, and what net_resolver.
 import asyncio
 import os
 import re
-import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
@@ -18,6 +17,7 @@ from pydantic import ValidationError
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, list_known_nets, resolve_net
 from managers.promotion.net_versions import NetVersionResolver
+from managers.runtime.child_processes import run_child
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import NotFinalizedError
@@ -198,10 +198,8 @@ class NetImporter:
         now = datetime.fromtimestamp(self._clock(), UTC)
         arguments = (str(self._folder.models), str(path), str(key or ""), now.isoformat(), *flags)
         try:
-            child = subprocess.run(  # noqa: S603 - our own module
-                [*self._command, *arguments], capture_output=True, text=True, check=False, timeout=READ_S
-            )
-        except subprocess.TimeoutExpired:
+            child = run_child([*self._command, *arguments], READ_S, is_worker=True)
+        except TimeoutError:
             raise StorageError(f"{path}: reading it took more than {READ_S:g} s; try again") from None
         except OSError as error:
             raise StorageError(f"{path}: cannot start a process to read it: {error.strerror}") from error

@@ -11,10 +11,8 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from managers.jobs.local.environment import THREAD_VARS
-from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.cancellation import run_shielded
-from ringrift_core.config.environment import SECRETS, copy_environment
+from managers.runtime.child_processes import ChildProcess, start_child
 from ringrift_core.errors import StorageError
 
 
@@ -61,25 +59,22 @@ async def _spawn_and_connect(
 
 def _spawn(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, connection: socket.socket
-) -> subprocess.Popen[bytes]:
-    inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
+) -> ChildProcess:
     with connection, ExitStack() as stack:
         if log is not None:
             log.parent.mkdir(parents=True, exist_ok=True)
-        process = subprocess.Popen(  # noqa: S603 - our own module
+        return start_child(
             command,
-            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **variables},
+            is_worker=True,
+            variables=variables,
             stdin=connection.fileno(),
             stdout=connection.fileno(),
             stderr=None if log is None else stack.enter_context(log.open("wb")),
             process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
         )
-    with suppress(OSError):  # Linux only
-        Path(f"/proc/{process.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
-    return process
 
 
-def _wait_or_kill(process: subprocess.Popen[bytes], end_s: float) -> None:
+def _wait_or_kill(process: ChildProcess, end_s: float) -> None:
     """Wait for the end of a process that has lost its connection, and kill it if it does not end."""
     with suppress(subprocess.TimeoutExpired):
         process.wait(end_s)

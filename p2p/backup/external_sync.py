@@ -11,8 +11,10 @@ import sys
 from collections import deque
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from subprocess import DEVNULL, PIPE
 
 from managers.machine.node_folder import NodeFolder
+from managers.runtime.child_processes import start_child_async
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duties import DutyRegistry, DutySpec
 from managers.runtime.every import every
@@ -148,10 +150,8 @@ class BackupScheduler:
 
     async def _run_backup_process(self, beat: Beat) -> tuple[int, Sequence[str]]:
         """Run the child process; returns its exit code and its last lines."""
-        process = await asyncio.create_subprocess_exec(
-            *COMMAND, self._folder.root, self._target,
-            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
+        command = [*COMMAND, str(self._folder.root), str(self._target)]
+        process = await start_child_async(command, is_worker=True, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
         lines = deque[str](maxlen=LINES_MAX)
         silent_beats = 0
 

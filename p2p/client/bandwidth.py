@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache
 
+from managers.runtime.child_processes import start_child_async
 from ringrift_core.errors import InvalidArgumentError, MissingProgramError
 
 TRANSFERS_MAX = 4  # at once
@@ -174,8 +175,8 @@ class BandwidthCoordinatedRsync:
     async def _run_rsync(self, source: str, dest: str, allocation: TransferSlot, mbit: float) -> tuple[int, str] | None:
         """Run rsync and return its exit code and errors; None if it was stopped because `mbit` became too much."""
         limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
-        process = await asyncio.create_subprocess_exec(
-            self._rsync, "--archive", "--partial", *limit, "--", source, dest,
+        process = await start_child_async(
+            [self._rsync, "--archive", "--partial", *limit, "--", source, dest],
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
         output = asyncio.ensure_future(process.communicate())

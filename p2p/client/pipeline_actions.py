@@ -107,7 +107,7 @@ async def trigger_evaluation(
     args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
     args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
     args += [] if node is None else ["--data-dir", str(node.folder)]
-    process = await asyncio.create_subprocess_exec(
+    process = await asyncio.create_subprocess_exec(  # noqa: TID251 - the command needs the admin token
         *PROMOTE, *args, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )  # fmt: skip

@@ -5,7 +5,6 @@ import os
 import resource
 import secrets
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -18,6 +17,7 @@ from pydantic import ValidationError
 from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
 from managers.machine.gpu_problems import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.machine.node_folder import NodeFolder
+from managers.runtime.child_processes import run_child
 from p2p.auth.private_files import explain_no_private_files
 from p2p.doctor.facts import (
     DataFolderFacts,
@@ -129,10 +129,10 @@ def _query_nvidia_smi(command: str) -> GpuFacts:
         return GpuFacts()
     query = [path, "--query-gpu=name,memory.total,driver_version", "--format=csv,noheader"]
     try:
-        done = subprocess.run(query, capture_output=True, text=True, timeout=DRIVER_S, check=False)  # noqa: S603
-    except subprocess.TimeoutExpired:
+        done = run_child(query, DRIVER_S)
+    except TimeoutError:
         return GpuFacts(driver=True, trouble=f"nvidia-smi has not responded within {DRIVER_S:g} s", timed_out=True)
-    except (OSError, UnicodeError) as error:
+    except OSError as error:
         return GpuFacts(driver=True, trouble=str(error))
     lines = [line.strip() for line in done.stdout.splitlines() if line.strip()]
     if done.returncode != 0:
@@ -157,13 +157,13 @@ def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:
     """Run `python -m p2p.doctor` and return the facts that it prints; if it fails, `blank` with the reason."""
     command = [sys.executable, "-P", "-m", "p2p.doctor", *arguments]
     try:
-        done = subprocess.run(command, capture_output=True, timeout=CHILD_S, check=False)  # noqa: S603
-    except subprocess.TimeoutExpired:
+        done = run_child(command, CHILD_S)
+    except TimeoutError:
         return blank.model_copy(update={"trouble": f"timed out after {CHILD_S:g} s", "timed_out": True})
     except OSError as error:
         return blank.model_copy(update={"trouble": f"did not start: {error.strerror}"})
     try:
         return type(blank).model_validate_json(done.stdout)
     except ValidationError:
-        last = done.stderr.decode("utf-8", "replace").strip().splitlines()[-1:] or ["no output"]
+        last = done.stderr.strip().splitlines()[-1:] or ["no output"]
         return blank.model_copy(update={"trouble": f"exited with code {done.returncode}: {last[0][:TAIL_CHARS]}"})

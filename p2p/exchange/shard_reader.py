@@ -7,14 +7,13 @@ import asyncio
 import logging
 import sys
 from contextlib import suppress
-from pathlib import Path
+from subprocess import DEVNULL, PIPE
 
 from pydantic import ValidationError
 
-from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
-from managers.jobs.local.process_group import OOM_SCORE
+from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR
+from managers.runtime.child_processes import kill_child, start_child_async
 from managers.runtime.service import Beat, Service
-from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.storage import UnreadableError
@@ -22,7 +21,6 @@ from ringrift_core.storage import UnreadableError
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
 RESPONSE_S = 500.0  # on a busy machine; the first time it also compiles the rules
 IDLE_S = 60.0  # merged shards come every few minutes, those of guests all the time
-LINE_BYTES_MAX = 1 << 20
 
 logger = logging.getLogger(__name__)
 
@@ -82,29 +80,13 @@ class ShardReaderProcess:
         return response
 
     async def _start_process(self) -> asyncio.subprocess.Process:
-        inherited = {name: value for name, value in copy_environment().items() if name not in SECRETS}
         devices = {DEVICES_VAR: self._gpu, DEVICE_ORDER_VAR: "PCI_BUS_ID"}
-        process = await asyncio.create_subprocess_exec(
-            *COMMAND,
-            env={**inherited, **dict.fromkeys(THREAD_VARS, "1"), **devices},
-            limit=LINE_BYTES_MAX,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.DEVNULL,
+        return await start_child_async(
+            COMMAND, is_worker=True, variables=devices, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
         )
-        await asyncio.to_thread(_raise_oom_score, process.pid)
-        return process
 
     async def _kill_process(self) -> None:
         process = self._process
         self._process = None
         if process is not None:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.communicate()
-
-
-def _raise_oom_score(pid: int) -> None:
-    """Have the system end this process before the node when memory runs out."""
-    with suppress(OSError):  # Linux only
-        Path(f"/proc/{pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
+            await kill_child(process)

@@ -54,7 +54,7 @@ class LoggedChildProcess:
         May be called again to restart it.
         """
         self._tail = b""
-        process = await asyncio.create_subprocess_exec(
+        process = await asyncio.create_subprocess_exec(  # noqa: TID251 - a node needs its secrets
             *self._command,
             env=self._environment,
             stdin=asyncio.subprocess.PIPE,

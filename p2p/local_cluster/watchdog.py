@@ -79,7 +79,7 @@ class WatchedNodeProcess:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reports:
             reports.bind(str(self._address))
             reports.setblocking(False)  # noqa: FBT003 - its only argument
-            process = await asyncio.create_subprocess_exec(
+            process = await asyncio.create_subprocess_exec(  # noqa: TID251 - a node needs its secrets
                 *self._command, env=self._environment, stdin=asyncio.subprocess.PIPE, start_new_session=True
             )
             ended = asyncio.create_task(process.wait())

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from managers.runtime.child_processes import start_child
+
 START_S = 5.0
 # Runs under the inhibitor until its input closes, so the lock ends with this process even after a SIGKILL
 HOLDER = ("sh", "-c", "echo ready; exec cat")
@@ -28,8 +30,8 @@ def inhibit_sleep(command: Sequence[str]) -> Iterator[str]:
         yield "this system has neither systemd nor caffeinate"
         return
     try:
-        process = subprocess.Popen(  # noqa: S603 - a fixed command
-            [*command, *HOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0,
+        process = start_child(
+            [*command, *HOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             start_new_session=True,  # no password prompt on the terminal, and Ctrl-C reaches the node first
         )  # fmt: skip
     except OSError as error:

@@ -5,7 +5,6 @@ python -m p2p.rollout.rollback_check DATA_DIR PYTHON_OF_THE_RELEASE
 
 import json
 import shutil
-import subprocess
 import sys
 from contextlib import closing, suppress
 from pathlib import Path
@@ -15,6 +14,7 @@ from managers.log.disk import DiskFolder
 from managers.log.log_recovery import read_log_folder
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import NodeStore
+from managers.runtime.child_processes import run_child
 from p2p.membership.repair.stopped_node import SCHEMA_FACT
 from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.errors import RingriftError
@@ -50,7 +50,7 @@ def _read_last_seen_schema(folder: NodeFolder) -> int:
 
 def query_supported_schema(python: str) -> int:
     """The newest schema of the release in a Python environment; releases before 0.4.0 lack the module."""
-    query = subprocess.run([python, "-P", "-c", QUERY], capture_output=True, timeout=QUERY_S, check=False)  # noqa: S603
+    query = run_child([python, "-P", "-c", QUERY], QUERY_S)
     return int(query.stdout) if query.returncode == 0 else 1
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from managers.jobs.spec_builder import build_job_spec
+from managers.runtime.child_processes import run_child_async
 from managers.state.records.jobs import Job
 from p2p.exchange.context import RESPONSE_BYTES_MAX, FileExchangeContext
 from p2p.exchange.manifests import RunCopyRef
@@ -89,20 +90,12 @@ class RunRestorer:
         StorageError if that fails; a copy from which the job cannot continue is deleted.
         """
         spec = build_job_spec(job, self._node.folder, cores=1, seed=0).model_dump_json()
-        process = await asyncio.create_subprocess_exec(
-            *COMMAND, spec, str(copy),
-            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
         try:
-            async with asyncio.timeout(READ_S):
-                _, errors = await process.communicate()
+            process = await run_child_async([*COMMAND, spec, str(copy)], READ_S, is_worker=True)
         except TimeoutError:
             raise StorageError(f"reading the copy took more than {READ_S:g} s") from None
-        finally:
-            if process.returncode is None:
-                process.kill()
         if process.returncode == REFUSED:
             await asyncio.to_thread(self._store.delete, copy.stem)
         if process.returncode:
-            lines = errors.decode(errors="replace").strip().splitlines() or ["the reader process failed"]
+            lines = process.stderr.strip().splitlines() or ["the reader process failed"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])

@@ -48,7 +48,7 @@ class WorkerProcesses:
         self._specs = specs
         self._arguments = arguments
         self._gpus = gpus
-        self._processes: list[subprocess.Popen[str]] = []
+        self._processes: list[subprocess.Popen[str]] = []  # noqa: TID251
         self._errors: dict[int, str] = {}
         self._closed = 0  # workers whose reports have ended
         self._readers: list[Thread] = []
@@ -86,7 +86,7 @@ class WorkerProcesses:
             raise WorkerError(f"{who}{failure_reason(self._errors.get(cause, ''), self._processes[cause].returncode)}")
 
     def _start_worker(self, number: int, spec: Path, reports: "Queue[tuple[int, str | None]]") -> None:
-        process = subprocess.Popen(  # noqa: S603 - our own module
+        process = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
             [sys.executable, "-P", *self._arguments, str(spec)],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

@@ -9,7 +9,7 @@ import os
 import re
 import stat
 import tempfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -243,6 +243,7 @@ VARIABLES = {
     ),
 }
 SECRETS = tuple(name for name, variable in VARIABLES.items() if variable.secret)
+_secret_values: set[str] = set()  # see `mark_as_secret`; like the environment, it belongs to the whole process
 WIN_RATE_VARIABLES = {
     "random": "RINGRIFT_PROMOTION_RANDOM_WIN_RATE",
     "heuristic": "RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE",
@@ -314,6 +315,21 @@ def read_secret(name: str, environment: Mapping[str, str]) -> str | None:
     """The value of a secret variable, None when it is not set. Never show, store or pass it to a child process."""
     assert name in SECRETS, name
     return clean_env_value(environment.get(name, "")) or None
+
+
+def mark_as_secret(values: Iterable[str]) -> None:
+    """Treat every variable that contains one of these values as a secret, whatever its name."""
+    _secret_values.update(values)
+
+
+def without_secrets(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that a child process may get."""
+    secret_values = tuple(_secret_values)  # another thread may add some
+    return {
+        name: value
+        for name, value in environment.items()
+        if name not in SECRETS and not any(secret in value for secret in secret_values)
+    }
 
 
 def export_secrets(secrets: Mapping[str, str]) -> bool:

@@ -88,6 +88,7 @@ def load_settings(
     with env.catch_config_error(errors):
         settings = build_settings(entries)
     env.raise_collected_errors(errors)
+    env.mark_as_secret(settings.notify.webhook_urls.values())  # `${NAME}` can take a URL from any variable
     sources = {path: entries[path].source if path in entries else DEFAULT for path in all_settings()}
     reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
     warnings = (

@@ -3,6 +3,7 @@
 The build runs this file too, so it imports only the standard library.
 """
 
+import os
 import re
 import subprocess
 from functools import cache
@@ -14,6 +15,7 @@ COMMIT_FILE = "config/commit.txt"  # a placeholder in a checkout; builds and `gi
 COMMIT = re.compile("[0-9a-f]{7,64}")
 COMMIT_CHARS = 8
 GIT_TIMEOUT_S = 10.0
+GIT_VARIABLES = ("PATH", "HOME", "LD_LIBRARY_PATH")  # git inherits only these, so that it gets no secret
 
 
 @cache
@@ -30,7 +32,10 @@ def read_commit(root: Path) -> str:
         if not COMMIT.fullmatch(commit) and (root / ".git").exists():
             # With --git-dir, git also reads the checkout of another user, as a service has to.
             command = ["git", "--git-dir", str(root / ".git"), "rev-parse", "HEAD"]
-            git = subprocess.run(command, capture_output=True, text=True, timeout=GIT_TIMEOUT_S, check=True)  # noqa: S603
+            environment = {name: value for name, value in os.environ.items() if name in GIT_VARIABLES}  # noqa: TID251
+            git = subprocess.run(  # noqa: S603, TID251
+                command, env=environment, capture_output=True, text=True, timeout=GIT_TIMEOUT_S, check=True
+            )
             commit = git.stdout.strip()
     except (OSError, subprocess.SubprocessError):
         return ""

@@ -121,7 +121,7 @@ class TorchrunProcess:
         descriptors = () if rendezvous.listen_fd is None else (rendezvous.listen_fd,)
         become_subreaper()
         try:
-            self._launcher = subprocess.Popen(  # noqa: S603 - our own module
+            self._launcher = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
                 build_torchrun_command(spec, processes, rendezvous),
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 
 from managers.jobs.local.process_group import JOB_MARK_VAR
+from managers.runtime.child_processes import THREAD_VARS
 from managers.state.ports import LaunchRequest
-from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
+from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES, without_secrets
 
-THREAD_VARS = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS")
 DEVICES_VAR = "CUDA_VISIBLE_DEVICES"
 DEVICE_ORDER_VAR = "CUDA_DEVICE_ORDER"  # CUDA numbers devices by speed by default, but NVML in the order of the bus
 MULTITHREADED_KINDS = frozenset({"training"})  # the kinds that use all their cores in one process
@@ -14,7 +14,7 @@ MULTITHREADED_KINDS = frozenset({"training"})  # the kinds that use all their co
 
 def build_job_environment(inherited: Mapping[str, str], request: LaunchRequest, mark: str) -> dict[str, str]:
     """The inherited variables without secrets, with the threads and the GPUs that the job was granted."""
-    environment = {name: value for name, value in inherited.items() if name not in SECRETS}
+    environment = without_secrets(inherited)
     threads = request.cores if request.kind in MULTITHREADED_KINDS else 1
     own = {DEVICES_VAR: request.gpu or "", DEVICE_ORDER_VAR: "PCI_BUS_ID", JOB_MARK_VAR: mark}
     if request.gpu_leases is not None:

@@ -16,16 +16,14 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 
 import psutil
 
+from managers.runtime.child_processes import start_child
 from managers.state.ports import LaunchError, LaunchMemoryError
 from ringrift_core.system.resources import oom_kill_count
 
 JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
-PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop
-OOM_SCORE = "600"  # of 1000: when memory runs out, the system kills a job before the node
 POLL_S = 0.1  # between checks of a process, where the system cannot wait for it without reaping it
 END_POLL_S = 0.02  # between checks of processes that are being ended
 ROUND_S = 1.0  # for the processes of one round to end
@@ -62,13 +60,14 @@ class ProcessGroup:
         self._lock = threading.Lock()
         self._reaped = False
         try:
-            self._popen = subprocess.Popen(  # noqa: S603 - our own module
-                list(arguments),
-                env=dict(environment),
+            self._popen = start_child(
+                arguments,
+                is_worker=True,
+                variables=environment,
+                inherit=False,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                bufsize=PIPE_BUFFER_BYTES,
                 process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
             )
         except OSError as error:
@@ -79,8 +78,6 @@ class ProcessGroup:
         assert self._popen.stdout is not None and self._popen.stderr is not None  # noqa: PT018
         self.pid = self._popen.pid
         self.stdout, self.stderr = self._popen.stdout, self._popen.stderr
-        with suppress(OSError):  # Linux only
-            Path(f"/proc/{self.pid}/oom_score_adj").write_text(OOM_SCORE, encoding="ascii")
 
     def signal(self, number: int) -> None:
         """Send a signal to the whole group; nothing happens when it has ended. Never blocks."""

@@ -9,8 +9,8 @@ from contextlib import suppress
 from typing import Self
 
 from managers.runtime.cancellation import run_shielded
+from managers.runtime.child_processes import ChildProcess, start_child
 from p2p.consensus.process.pipe_messages import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
-from ringrift_core.config.environment import SECRETS, copy_environment
 from ringrift_core.errors import StorageError
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets
@@ -25,7 +25,7 @@ class RaftChildProcess:
 
     def __init__(
         self,
-        popen: subprocess.Popen[bytes],
+        popen: ChildProcess,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         dialled: socket.socket,
@@ -112,11 +112,9 @@ class RaftChildProcess:
                 return
 
 
-def _spawn_raft_process(*numbers: int) -> subprocess.Popen[bytes]:
-    environment = {name: value for name, value in copy_environment().items() if name not in SECRETS}
-    return subprocess.Popen(  # noqa: S603 - our own module
+def _spawn_raft_process(*numbers: int) -> ChildProcess:
+    return start_child(
         [*COMMAND, *map(str, numbers)],
-        env=environment,
         pass_fds=numbers,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,

@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from math import inf
 
 from managers.files.file_ref import FileRef
+from managers.runtime.child_processes import run_child_async
 from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
@@ -124,19 +125,11 @@ class ShardMerger:
 
     async def _run_merge_process(self, game: str, before: float) -> int | None:
         """Merge a game's shards from before a time; return the number of merged shards, or None after a failure."""
-        process = await asyncio.create_subprocess_exec(
-            *COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),
-            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
-        try:
-            async with asyncio.timeout(MERGE_S):
-                out, errors = await process.communicate()
-        finally:
-            if process.returncode is None:
-                process.kill()
+        command = [*COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat()]
+        process = await run_child_async(command, MERGE_S, is_worker=True)
         if process.returncode:
-            output = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
+            output = process.stderr.strip() or f"exit code {process.returncode}"
             logger.warning("SHARD_MERGER: %s: %s", game, output[-500:])
             self._duty.record_failure(output.splitlines()[-1])
             return None
-        return int(out)
+        return int(process.stdout)

@@ -113,7 +113,7 @@ class LoaderProcessHandle:
             with open(self._descriptor, "wb", closefd=False) as file:
                 file.write(spec.model_dump_json().encode())
             descriptors = (self._descriptor, *ring)
-            self._process = subprocess.Popen(  # noqa: S603 - our own module
+            self._process = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
                 [sys.executable, "-P", *LOADER_COMMAND, *map(str, descriptors)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
