@@ -22,10 +22,10 @@ PAUSE_MAX_S = 3600.0
 def wait_condition(
     game: str, work: str, message: str, *, is_stuck: bool = False, lacks_memory: bool = False
 ) -> Condition:
-    """Why a controller does not do some work yet. `work`, the subject, is a kind of job, promotion, rollback or data.
+    """Build the condition that explains why some work is waiting.
 
-    `is_stuck`: the work keeps failing, or continues only after someone acts.
-    `lacks_memory`: a larger machine could do it.
+    `work` is a kind of job, "promotion", "rollback" or "data". Set `is_stuck` if the work keeps failing or needs
+    someone to act, and `lacks_memory` if a larger machine could do it.
     """
     return Condition(
         type=ConditionType.WORK_STUCK if is_stuck else ConditionType.WORK_WAITING,
@@ -49,7 +49,7 @@ class Decision:
 
 
 def describe_retry(job: Job, now: float) -> str:
-    """When a queued job that has failed is tried again, and why it failed; "" when it may begin now."""
+    """Describe when a failed job will be retried and why it failed. Return "" if it may begin now."""
     wait_s = job.not_before - now
     if wait_s > 0:
         return f"next attempt in {wait_s:.0f} s; attempt {job.attempts} failed: {describe_job_end_reason(job)}"
@@ -74,15 +74,16 @@ class FailureStreak:
 
 
 def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
-    """The consecutive failures of a kind of job since one succeeded; none when the latest is older than PAUSE_MAX_S.
+    """Count the consecutive failures of a kind of job since its last success.
 
-    Failed jobs that overlap in time count as one failure: the later one was queued before the earlier one had failed.
+    The streak is empty if the latest failure is older than PAUSE_MAX_S. Failed jobs that overlap in time count as one
+    failure, because the later one was queued before the earlier one had failed.
     """
     count = 0
     ended_at = 0.0
     reason = ""
     cause = None
-    since = math.inf
+    counted_queued_at = math.inf
     for job in reversed(state.jobs.finished.values()):
         if not count and state.now - (job.ended_at or 0.0) > PAUSE_MAX_S:
             break  # the state keeps thousands of ended jobs, and several controllers come here on every pass
@@ -92,15 +93,16 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
             if job.status is JobStatus.SUCCEEDED or _is_successful_selfplay(job):
                 break
             continue  # cancelled: neither a failure nor a success
+
         if not count:
             ended_at = job.ended_at or 0.0
             reason = describe_job_end_reason(job)
             cause = job.cause
-        if (job.ended_at or 0.0) <= since:
-            count = count + 1
-            since = job.queued_at
+        if (job.ended_at or 0.0) <= counted_queued_at:
+            count += 1
+            counted_queued_at = job.queued_at
         else:
-            since = max(since, job.queued_at)  # of overlapping jobs the one queued last counts
+            counted_queued_at = max(counted_queued_at, job.queued_at)  # of overlapping jobs the one queued last counts
     return FailureStreak(count, ended_at, reason, cause)
 
 
@@ -111,7 +113,7 @@ def _is_successful_selfplay(job: Job) -> bool:
 
 
 def backoff_condition(state: ClusterState, game: str, kind: str, now: float, failures_max: int) -> Condition | None:
-    """Why no job of a kind is queued now, if the last ones failed; else None.
+    """Return the condition that pauses a kind of job after failures, or None if such a job may be queued.
 
     `failures_max` is the setting `safety.max_consecutive_failures`.
     """

@@ -23,24 +23,24 @@ class MemberExpiryPolicy:
         self._spot_after_s = forget_after_s(settings, spot=True)
 
     def decide(self, state: ClusterState, now: float, silent_s: Mapping[str, float]) -> Decision:
-        """The members to forget, and the invitations and view tokens that have expired.
+        """Remove members that have long been silent, and invitations and view tokens that have expired.
 
-        `silent_s` are the members without heartbeats, and for how long (SilenceAccumulator).
+        `silent_s` maps each member without heartbeats to the length of its silence (SilenceAccumulator).
         """
         tokens = state.invitations | state.view_tokens
-        gone = [RemoveMember(node=name) for name, token in tokens.items() if token.expires_at <= now]
-        for node, for_s in silent_s.items():
+        removals = [RemoveMember(node=name) for name, token in tokens.items() if token.expires_at <= now]
+        for node, silence_s in silent_s.items():
             member = state.members.get(node)
             if member is None or node in state.voters:
                 continue
             limit_s = self._spot_after_s if member.spot else self._after_s
-            if 0 < limit_s <= for_s:
-                gone.append(RemoveMember(node=node))
-        return Decision(tuple(gone))
+            if 0 < limit_s <= silence_s:
+                removals.append(RemoveMember(node=node))
+        return Decision(tuple(removals))
 
 
 def forget_after_s(settings: Settings, *, spot: bool) -> float:
-    """The silence after which a member is forgotten; 0: never."""
+    """Return the seconds of silence after which a member is forgotten, or 0 if it never is."""
     node = settings.node
     return HOUR_S * (node.forget_spot_after_hours if spot else node.forget_after_hours)
 
@@ -66,6 +66,8 @@ class SilenceAccumulator:
         if epoch != self._epoch:
             self._epoch = epoch
             self._epoch_at = at
-        counted = {node: max(for_s, self.silent_s.get(node, 0.0) + passed_s) for node, for_s in silent_s.items()}
-        settle_s = 2 * self._settings.current.jobs.lease_seconds  # until a new leader knows who is silent
-        self.silent_s = counted if at - self._epoch_at >= settle_s else {**self.silent_s, **counted}
+        totals_s = {
+            node: max(silence_s, self.silent_s.get(node, 0.0) + passed_s) for node, silence_s in silent_s.items()
+        }
+        settle_s = 2 * self._settings.current.jobs.lease_seconds  # a new leader needs this long to learn who is silent
+        self.silent_s = totals_s if at - self._epoch_at >= settle_s else {**self.silent_s, **totals_s}

@@ -9,7 +9,7 @@ from ringrift_core.config.settings_patch import SettingsPatch, Values, cluster_v
 
 
 def settings_patch_for_restart(state: ClusterState, node: str, previous: Values, current: Values) -> SettingsPatch:
-    """The change that a node makes whose explicit values were `previous` before this start.
+    """Return the change to the cluster's settings when a node restarts with other explicit values than before.
 
     A start unsets nothing, because people start the same node in several ways, and it overwrites no value of an admin.
     A value that also depends on the hardware stays local unless the node is a voter or has set the cluster's value.
@@ -45,7 +45,10 @@ def find_revision_to_undo(settings: ClusterSettings) -> int | None:
 
 
 def settings_patch_for_undo(settings: ClusterSettings, number: int) -> SettingsPatch:
-    """The change that reverts one revision; ConfigError if it is unknown, or would revert a later change too."""
+    """Return the patch that reverts a revision.
+
+    Raises ConfigError if the revision is unknown, holds the initial settings, or was overwritten by a later one.
+    """
     revision = settings.find_revision(number)
     if revision is None:
         oldest = settings.history[0].origin.revision
@@ -54,6 +57,7 @@ def settings_patch_for_undo(settings: ClusterSettings, number: int) -> SettingsP
         raise ConfigError(
             f"revision {number} holds the cluster's initial settings and cannot be undone; use `config unset KEY`"
         )
+
     keys = revision.before.keys() | revision.after.keys()
     current = settings.select_values(keys)
     if overwritten := sorted({key for key, _ in current.items() ^ revision.after.items()}):
@@ -75,6 +79,7 @@ def settings_patch_for_game(settings: Settings, action: GameAction, game: str) -
         games = tuple(other for other in games if other != game)
     if not games:
         raise ConfigError(f"{game} is the only game; pause it, or add another one first")
+
     if action == "pause":
         paused = tuple(dict.fromkeys((*paused, game)))
     else:
@@ -83,7 +88,7 @@ def settings_patch_for_game(settings: Settings, action: GameAction, game: str) -
 
 
 def drop_redundant(settings: ClusterSettings, patch: SettingsPatch) -> SettingsPatch:
-    """An admin's change without what has no effect.
+    """Remove the parts of an admin's patch that would have no effect.
 
     Setting a value that a node has set is not redundant: no restart can change it afterwards.
     """

@@ -8,7 +8,7 @@ GetWithdrawn = Callable[[], Mapping[str, float]]  # guests whose results are no 
 
 
 def exclude_guest_games(learner: Learner, guests: Collection[str]) -> Learner:
-    """A learner without the canary games that these guests are known to have played."""
+    """Return the learner without the canary games that these guests are known to have played."""
     return _drop_games(learner, guests) if guests else learner
 
 

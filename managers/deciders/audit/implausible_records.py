@@ -7,15 +7,21 @@ from managers.state.field_bounds import describe_out_of_bounds
 
 
 def find_implausible_records(state: ClusterState) -> Mapping[str, str]:
-    """By member: the first field of its record or its counts of games that is beyond its bound, and the bound."""
+    """Describe, for each member that has one, a field of its record or game counts that is out of bounds."""
     records = [(member.node, member) for member in state.members.values()]
     counts = [(node, count) for learner in state.learners.values() for node, count in learner.data.items()]
-    found = ((node, describe_out_of_bounds(record)) for node, record in (*counts, *records) if node in state.members)
-    return {node: violation for node, violation in found if violation}
+    violations = (
+        (node, describe_out_of_bounds(record)) for node, record in (*counts, *records) if node in state.members
+    )
+    return {node: violation for node, violation in violations if violation}
 
 
 def find_implausible_outcomes(state: ClusterState) -> Mapping[str, str]:
-    """The same for the outcomes of the jobs that members ran; scans thousands of jobs."""
-    ended = [it for it in state.jobs.finished.values() if it.outcome is not None and it.node in state.members]
-    found = ((it.node or "", it.id, describe_out_of_bounds(it.outcome)) for it in ended if it.outcome is not None)
-    return {node: f"outcome of {job}: {violation}" for node, job, violation in found if violation}
+    """Describe, for each member that reported one, a job outcome that is out of bounds. Scans thousands of jobs."""
+    violations = {}
+    for job in state.jobs.finished.values():
+        if job.outcome is None or job.node not in state.members:
+            continue
+        if violation := describe_out_of_bounds(job.outcome):
+            violations[job.node] = f"outcome of {job.id}: {violation}"
+    return violations

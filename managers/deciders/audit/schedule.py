@@ -27,18 +27,20 @@ from ringrift_core.audit.cheat_detection import (
     LowCoverageDetector,
 )
 
-INTERVAL_S = 120.0  # between two screenings of a guest
-SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten
-SCREENED_SHARE = 1 / 8  # of a known guest's new games at most, so that slow machines spend 2.5 % of their time on it
-CONFIRMED_GAMES = 256  # at most; about 60 prove a fault
-SCREENING_S, CONFIRMATION_S = 30.0, 240.0  # after which an auditor starts no further search
+INTERVAL_S = 120.0  # time between two screenings of a guest
+SCREENED_GAMES = 32  # largest sample of a screening; a faulty machine raises the alarm within about ten games
+# Largest share of a trusted guest's new games that is screened; it costs a slow machine 2.5 % of its time.
+SCREENED_SHARE = 1 / 8
+CONFIRMED_GAMES = 256  # largest sample of a confirmation; about 60 games prove a fault
+SCREENING_S = 30.0  # a screening starts no further search after this time
+CONFIRMATION_S = 240.0  # a confirmation starts no further search after this time
 HISTORY_S = 3600.0  # age of the oldest games in a sample
-TRUSTED_SAMPLES = 150  # that were compared without an alarm, before a guest may confirm the faults of others
+TRUSTED_SAMPLES = 150  # a guest may confirm the faults of others once this many of its own samples have passed
 QUORUM = 2  # guests that must confirm a fault
-QUORUM_WAIT_S = 60.0  # for such guests, before an own node does it
+QUORUM_WAIT_S = 60.0  # an own node confirms an alarm if no trusted guest is available for this long
 OWN_DUTY = 0.25  # share of its time in which an own node audits, with one thread
-RUNNING_MAX = 256  # audits at a time; each holds a connection of the leader
-OVERDUE_S = 1800.0  # of selfplay without an audit that found games to check
+RUNNING_MAX = 256  # limit on concurrent audits, each of which holds a connection of the leader
+OVERDUE_S = 1800.0  # a guest is reported after this much selfplay without an audit that found games to check
 
 
 class AuditRequest(BaseModel):
@@ -49,8 +51,8 @@ class AuditRequest(BaseModel):
     guest: Name
     after: Time  # only shards that were made later
     is_confirmation: bool = False  # a large sample of the newest games, instead of a small random one
-    share: Annotated[float, Field(gt=0, le=1)] = 1.0  # of these games at most
-    shard: Digest | None = None  # that another auditor found invalid; it is checked first
+    share: Annotated[float, Field(gt=0, le=1)] = 1.0  # largest share of those games to check
+    shard: Digest | None = None  # a shard that another auditor found invalid, to be checked first
 
     @property
     def games_max(self) -> int:
@@ -69,7 +71,7 @@ class AuditResult(BaseModel):
     model_config = ConfigDict(frozen=True, allow_inf_nan=False)
 
     compared: AuditCounts = AuditCounts()
-    games: Count = 0  # in the shards that were read
+    games: Count = 0  # number of games in the shards that were read
     auditable: Count = 0  # samples of these games that can be searched again
     invalid: Line = ""  # why `shard` is invalid: it does not replay, or matches no job
     shard: Digest | None = None
@@ -98,7 +100,7 @@ class _UnconfirmedAuditAlarm:
 @dataclass(slots=True)
 class _GuestAuditHistory:
     due_at: float
-    checked_at: float  # when games of it were last checked, or it last had no selfplay
+    checked_at: float  # when the guest's games were last checked, or it last had no selfplay
     screened_until: float = 0.0
     rows: int = 0
     chart: CusumChart = field(default_factory=CusumChart)
@@ -121,7 +123,9 @@ class AuditSchedule:
     ) -> list[AuditAssignment]:
         """Return the audits to start now; `audited` are the audited guests that are alive and not withdrawn."""
         playing = _selfplay_configs_by_node(state)
-        self._guests = {guest: it for guest, it in self._guests.items() if guest in state.members}
+        self._guests = {guest: history for guest, history in self._guests.items() if guest in state.members}
+
+        # Find the guests that are due. Those with an open alarm come first.
         due = list[tuple[str, _GuestAuditHistory]]()
         for guest in sorted(audited):
             if guest not in self._guests:
@@ -131,24 +135,26 @@ class AuditSchedule:
                 history.checked_at = now
             elif history.due_at <= now and guest not in self._running:
                 due.append((guest, history))
-        due.sort(key=lambda it: (it[1].alarm is None, it[1].due_at))
+        due.sort(key=lambda entry: (entry[1].alarm is None, entry[1].due_at))
 
+        # Rank the auditors: GPUs first, and equal guests in random order.
         members = state.members
-        peers = [it for it in sorted(audited) if not members[it].draining and self._guests[it].alarm is None]
-        own = [it for it in members if it in alive and not members[it].is_guest]
-        own.sort(key=lambda it: -members[it].gpus)
-        busy = {it.auditor for it in self._running.values()}
-        started = list[AuditAssignment]()
+        peers = [node for node in sorted(audited) if not members[node].draining and self._guests[node].alarm is None]
+        own_nodes = [node for node in members if node in alive and not members[node].is_guest]
+        own_nodes.sort(key=lambda node: -members[node].gpus)
         self._rng.shuffle(peers)
-        peers.sort(key=lambda it: not members[it].gpus)
+        peers.sort(key=lambda node: not members[node].gpus)
+
+        busy = {audit.auditor for audit in self._running.values()}
+        started = list[AuditAssignment]()
         for guest, history in due[: RUNNING_MAX - len(self._running)]:
-            free = [it for it in self._eligible_auditors(guest, peers, own, now) if it not in busy]
-            if free:
+            auditors = [node for node in self._eligible_auditors(guest, peers, own_nodes, now) if node not in busy]
+            if auditors:
                 games = playing.get(guest, set())  # a node that plays the same game has the net already
-                auditor = next((it for it in free if not games.isdisjoint(playing.get(it, ()))), free[0])
+                auditor = next((node for node in auditors if not games.isdisjoint(playing.get(node, ()))), auditors[0])
                 busy.add(auditor)
                 request = _build_request(guest, history, now)
-                self._running[guest] = AuditAssignment(auditor, request, now, auditor in own)
+                self._running[guest] = AuditAssignment(auditor, request, now, auditor in own_nodes)
                 started.append(self._running[guest])
         return started
 
@@ -161,14 +167,17 @@ class AuditSchedule:
         history = self._guests.get(guest)
         if history is None:
             return ""
+
         history.due_at = audit.started_at + INTERVAL_S
         history.error = result.error
         history.coverage = history.coverage.with_games(result.games, result.auditable)
         if not result.compared.rows and not result.invalid:
             return ""
+
         history.checked_at = now
         history.screened_until = audit.started_at
         if history.alarm is None:
+            # This was a screening, which can only raise an alarm.
             history.rows += result.compared.rows
             history.chart = history.chart.with_sample(result.compared)
             if result.invalid or history.chart.is_alarming:
@@ -181,7 +190,9 @@ class AuditSchedule:
                 del self._guests[guest]
                 return fault
         elif not CusumChart().with_sample(result.compared).is_alarming:
-            history.alarm, history.chart = None, CusumChart()
+            # The large sample has passed, so the alarm was false.
+            history.alarm = None
+            history.chart = CusumChart()
         return ""
 
     def extend_deadlines(self, pause_s: float) -> None:
@@ -203,16 +214,18 @@ class AuditSchedule:
                 reasons[guest] = "its games look faulty, but too few could be checked to confirm it"
         return reasons
 
-    def _eligible_auditors(self, guest: str, peers: Sequence[str], own: Sequence[str], now: float) -> list[str]:
-        """The nodes that may audit a guest next: own ones only where no other guest can."""
+    def _eligible_auditors(self, guest: str, peers: Sequence[str], own_nodes: Sequence[str], now: float) -> list[str]:
+        """Return the nodes that may audit a guest next. Own nodes are used only if no other guest can do it."""
         alarm = self._guests[guest].alarm
         if alarm is None:
-            eligible = [it for it in peers if it != guest]
+            eligible = [peer for peer in peers if peer != guest]
         else:
-            eligible = [it for it in peers if it not in alarm.confirmed_by and self._guests[it].rows >= TRUSTED_SAMPLES]
+            eligible = [
+                peer for peer in peers if peer not in alarm.confirmed_by and self._guests[peer].rows >= TRUSTED_SAMPLES
+            ]
         if eligible or (alarm is not None and now - alarm.opened_at < QUORUM_WAIT_S):
             return eligible
-        return [it for it in own if self._rests_until.get(it, 0.0) <= now]
+        return [node for node in own_nodes if self._rests_until.get(node, 0.0) <= now]
 
 
 def _build_request(guest: str, history: _GuestAuditHistory, now: float) -> AuditRequest:

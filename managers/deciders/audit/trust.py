@@ -16,7 +16,7 @@ from managers.state.records.members import NodeTrustOrigin
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 
-QUARANTINE_S = 6 * 3600.0  # after the latest fault; each further one in this time doubles it
+QUARANTINE_S = 6 * 3600.0  # length of a first quarantine; each further fault during a quarantine doubles it
 QUARANTINE_MAX_S = 32 * QUARANTINE_S
 ORIGINS = tuple(NodeTrustOrigin)  # the most trusted first
 TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted origin
@@ -40,19 +40,19 @@ class Quarantine:
     """Quarantined members by name; times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self._known: dict[str, QuarantineEntry] = {}
+        self._entries: dict[str, QuarantineEntry] = {}
 
     def record_fault(self, node: str, reason: str, now: float) -> None:
         """Remember a fault of a member."""
-        known = self.active_entries(now).get(node)
-        count = 1 if known is None else known.count + 1
+        previous = self.active_entries(now).get(node)
+        count = 1 if previous is None else previous.count + 1
         until = now + backoff_s(QUARANTINE_S, count - 1, QUARANTINE_MAX_S)
-        self._known = {**self._known, node: QuarantineEntry(reason, count, until)}
+        self._entries = {**self._entries, node: QuarantineEntry(reason, count, until)}
         logger.error("%s is not trusted with training and gauntlets for now: %s", node, reason)
 
     def active_entries(self, now: float) -> Mapping[str, QuarantineEntry]:
         """The members that are quarantined now."""
-        return {node: it for node, it in self._known.items() if it.until > now}
+        return {node: entry for node, entry in self._entries.items() if entry.until > now}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,20 +71,21 @@ class TrustPolicy:
         )
 
     def refusal_reason(self, origin: NodeTrustOrigin, kind: str) -> str:
-        """Why a machine of an origin gets no jobs of a kind; "" if it does."""
+        """Return why machines of this origin get no jobs of this kind, or "" if they do get them."""
         setting = TRUST_SETTINGS.get(kind)
         if setting is None:
             return ""
-        least: NodeTrustOrigin = getattr(self, setting)
-        if ORIGINS.index(origin) > ORIGINS.index(least):
-            return f"{kind} jobs do not run on {origin} machines (jobs.{setting} is {least})"
+        least_trusted: NodeTrustOrigin = getattr(self, setting)
+        if ORIGINS.index(origin) > ORIGINS.index(least_trusted):
+            return f"{kind} jobs do not run on {origin} machines (jobs.{setting} is {least_trusted})"
         return ""
 
 
 def is_guest_audited_later(state: ClusterState, node: str, least: NodeTrustOrigin) -> bool:
-    """Whether a guest's games count at once and are audited afterwards, where that holds down to the origin `least`.
+    """Whether a guest's games count at once and are audited afterwards.
 
-    That origin is the leader's `jobs.trained_by`: a machine that may train a net cannot do more harm with its games.
+    `least` is the least trusted origin that is treated this way. It is the leader's `jobs.trained_by`, because a
+    machine that may train a net cannot do more harm with its games.
     """
     return state.is_known_guest(node) and ORIGINS.index(state.origin(node)) <= ORIGINS.index(least)
 
@@ -97,7 +98,7 @@ def node_that_trained_net(state: ClusterState, game: str, sha256: str) -> str | 
 
 
 def is_trusted_net(state: ClusterState, sha256: str) -> bool:
-    """Whether a machine of one's own has read a net whole: it has trained the net, or a person has added it there."""
+    """Whether one of the cluster's own machines has read the whole net, by training or by importing it."""
     for game, learner in state.learners.items():
         if (net := learner.nets.get(sha256)) is not None:
             trainer = node_that_trained_net(state, game, sha256)

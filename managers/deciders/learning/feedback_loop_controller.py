@@ -25,12 +25,12 @@ class FeedbackLoopController:
     def __init__(
         self, settings: Settings, is_refuted: Callable[[Learner, NetRecord], bool] = lambda _learner, _net: False
     ) -> None:
-        """`is_refuted`: whether the verdict on a net failed verification (gauntlet_verifier.py)."""
+        """`is_refuted` tells whether the verdict on a net has failed verification (gauntlet_verifier.py)."""
         self._settings = settings
         self._is_refuted = is_refuted
 
     def decide(self, state: ClusterState, now: float) -> Decision:
-        """Gauntlets to cancel because they are outdated, and to queue again."""
+        """Cancel outdated gauntlets and queue those that are due."""
         decision = Decision()
         for game in self._settings.active_games:
             learner = state.learner(game)
@@ -39,44 +39,51 @@ class FeedbackLoopController:
         return decision
 
     def _queue_due_gauntlet(self, state: ClusterState, learner: Learner, now: float) -> Decision:
-        """A new gauntlet for the newest candidate, if it has no verdict against the current champion."""
+        """Queue a gauntlet for the newest candidate if it has no valid verdict against the current champion."""
         net = newest_candidate(learner)
         if net is None or self._settings.promotion.skip_gauntlet:
             return Decision()
         gauntlets = state.jobs.active_for_game(learner.game, "gauntlet")
         if any(isinstance(job.task, GauntletTask) and job.task.candidate == net.sha256 for job in gauntlets):
             return Decision()
-        stale = net.status is NetStatus.PASSED and net.against != learner.champion
-        refuted = net.status in {NetStatus.PASSED, NetStatus.NOT_PASSED} and self._is_refuted(learner, net)
-        if not stale and not refuted and net.status is not NetStatus.UNJUDGED:
+        is_stale = net.status is NetStatus.PASSED and net.against != learner.champion
+        is_refuted = net.status in {NetStatus.PASSED, NetStatus.NOT_PASSED} and self._is_refuted(learner, net)
+        if not is_stale and not is_refuted and net.status is not NetStatus.UNJUDGED:
             return Decision()
+
+        # The net needs a gauntlet, but failures, running evaluations and the time share can delay it.
         pause = backoff_condition(state, learner.game, "gauntlet", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
         if any(job.status is not JobStatus.QUEUED for job in gauntlets):
-            return Decision()  # of an earlier net; the newest one follows
+            return Decision()  # an earlier net is still being tested
         share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
         ratings = state.jobs.active_for_game(learner.game, "rating")
         if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
             reason = "the next gauntlet follows the rating of the champion"
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
-        if (rest := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
+        if (cooldown_s := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
             reason = (
-                f"the next gauntlet starts in {rest:.0f} s, because gauntlets and ratings may use only {share:.0%} of "
-                "the time"
+                f"the next gauntlet starts in {cooldown_s:.0f} s, because gauntlets and ratings may use only "
+                f"{share:.0%} of the time"
             )
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
+
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
         payload = QueueGauntlet(
             game=learner.game, candidate=net.sha256, seed=seed, form=gauntlet_options(self._settings)
         )
-        reason = "its gauntlet failed verification" if refuted else net_status_reason(net)
-        reason = "the champion has changed" if stale else reason
+        if is_stale:
+            reason = "the champion has changed"
+        elif is_refuted:
+            reason = "its gauntlet failed verification"
+        else:
+            reason = net_status_reason(net)
         waits = (wait_condition(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
         return Decision((payload,), waits)
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
-        """Cancellations of gauntlets against a former champion, and of queued ones when there is a newer candidate."""
+        """Cancel gauntlets against a former champion, and queued gauntlets that a newer candidate supersedes."""
         newest = newest_candidate(learner)
         for job in state.jobs.active_for_game(learner.game, "gauntlet"):
             if not isinstance(job.task, GauntletTask) or job.task.form.dry_run:
@@ -84,12 +91,12 @@ class FeedbackLoopController:
             if job.task.champion != learner.champion:
                 yield Cancel(job=job.id, reason="the champion changed, so this gauntlet is out of date")
             elif job.task.form.asked:
-                continue
+                continue  # a person has requested this gauntlet
             elif job.status is JobStatus.QUEUED and newest is not None and job.task.candidate != newest.sha256:
                 yield Cancel(job=job.id, reason="a newer candidate will be tested instead")
 
 
 def newest_candidate(learner: Learner) -> NetRecord | None:
     """The latest net that a training job of this cluster made."""
-    made = [net for net in learner.nets.values() if net.job is not None]
-    return made[-1] if made else None
+    trained_nets = [net for net in learner.nets.values() if net.job is not None]
+    return trained_nets[-1] if trained_nets else None

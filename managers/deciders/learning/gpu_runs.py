@@ -20,14 +20,15 @@ def has_usable_gpu(
     state: ClusterState, settings: Settings, unfit: Collection[str], machines: Mapping[str, ReportedCapacity]
 ) -> bool:
     """Whether a node that may train has a GPU that a run can use, now or after its other jobs."""
-    fit = (member for member in gpu_trainers(state, settings) if member.node not in unfit)
-    return any(usable_gpus(member, machines.get(member.node)) for member in fit)
+    trainers = (member for member in gpu_trainers(state, settings) if member.node not in unfit)
+    return any(usable_gpus(member, machines.get(member.node)) for member in trainers)
 
 
 def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: float) -> tuple[str, ...]:
-    """The nodes that must not get a run because it would run on their CPUs; `capacities` has the trusted ones.
+    """Return the nodes that must not get a training run because it would run on their CPUs.
 
-    A run that is not sized for any device cannot be replaced by a smaller one, so it waits for GPU_WAIT_S at most.
+    `capacities` holds only the nodes that are trusted with the run. A run that is not sized for any device cannot be
+    replaced by a smaller one, so it waits for GPU_WAIT_S at most.
     """
     if not isinstance(job.task, TrainingTask) or job.task.sized_for == "cpu":
         return ()
@@ -40,9 +41,9 @@ def nodes_without_gpu(job: Job, capacities: Mapping[str, FreeCapacity], now: flo
 
 
 def cancel_or_warn_gpuless_runs(state: ClusterState, settings: Settings, now: float, *, had_gpu: bool) -> Decision:
-    """While no GPU is usable: warn about the runs, and cancel those that are waiting for one in vain.
+    """Warn about training runs while no GPU is usable, and cancel those that are waiting for one in vain.
 
-    `had_gpu`: the latest finished run was sized for one.
+    `had_gpu` says whether the latest finished run was sized for a GPU.
     """
     decision = Decision()
     may_recover = bool(gpu_trainers(state, settings))

@@ -24,10 +24,10 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_cost import count_parameters, inference_multiplications
 
 FIRST_SIZE = "nano"
-STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
+STALLED_SAMPLES = 1 << 23  # samples without a gain that lead to a contest; two cores need about two hours for them
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 COOLDOWN_FACTOR = 2.0  # after a contest, ordinary runs get this multiple of its time, or too many samples stay unused
-RETRY_S = 3600.0  # after a contest without a result: the larger net may not fit in memory
+RETRY_S = 3600.0  # pause after a contest without a result, since the larger net may not fit in memory
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +46,13 @@ class NetSizes(NamedTuple):
 
 
 def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
-    """The size in which a net is trained further, or two that compete. A net never shrinks."""
+    """Choose the size in which a net is trained further, or two sizes that compete. A net never shrinks."""
     present = net.arch
     larger = list_larger_sizes(net.arch)
     configured = settings.training.size
     if configured != "auto":
         return NetSizes(configured if can_grow(present, configured) else None)
+
     learner = state.learner(game)
     is_tried_early = trainers_max(state, settings) > 1 or _relative_param_count(game, present) < 1
     is_due = _has_plateaued(learner, net) or (is_tried_early and _has_doubled_samples(learner, net))
@@ -92,7 +93,7 @@ def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
     """Whether the run that made a net has passed 1, 2, 4, ... times its `_plateau_sample_count`."""
     parent = learner.nets.get(net.parent or "", net)
     unit = _plateau_sample_count(learner.game, net.arch)
-    before, after = ((it.samples_total // unit).bit_length() for it in (parent, net))
+    before, after = ((record.samples_total // unit).bit_length() for record in (parent, net))
     return after > before
 
 
@@ -112,7 +113,7 @@ def _has_plateaued(learner: Learner, net: NetRecord) -> bool:
 
 
 def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
-    """`games` configurations share the time for contests."""
+    """Return when the next contest may begin, given that `games` configurations share the time for contests."""
     job = _latest_contest(state, game)
     if job is None or job.ended_at is None:
         return 0.0
@@ -127,24 +128,24 @@ def _latest_contest(state: ClusterState, game: str) -> Job | None:
 
 
 def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:
-    """The size that a person wants for a net; InvalidArgumentError when it is not a larger one."""
+    """Normalize the size that a person wants a net to grow to. Raise InvalidArgumentError if it is not larger."""
     with suppress(ValueError):
         if can_grow(net.arch, wanted):
             return normalize_size(wanted)
     larger = list_larger_sizes(net.arch)
-    into = f"can grow to {', '.join(larger)}" if larger else "has the largest size of those with a name"
-    raise InvalidArgumentError(f"cannot grow to that size; the net of {game} is {net.arch}: it {into}")
+    options = f"can grow to {', '.join(larger)}" if larger else "has the largest size of those with a name"
+    raise InvalidArgumentError(f"cannot grow to that size; the net of {game} is {net.arch}: it {options}")
 
 
 def require_known_size(state: ClusterState, size: str | None) -> None:
-    """NotFinalizedError for a size that nodes of an earlier release, which may still be members, cannot read."""
+    """Raise NotFinalizedError for a size that members on an earlier release could not read."""
     if size is not None and size not in NAMED_SIZES:
         require_schema(state.schema_version, 2, f"a net of size {size}")
 
 
 def relative_step_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
-    """How many times as long a step takes with the size or sizes of a run as with the net as it is."""
-    costs = (_training_cost_per_sample(game, each) for each in (size or net.arch, rival_size) if each)
+    """Return the time of a training step with a run's sizes, relative to a step with the net's present size."""
+    costs = (_training_cost_per_sample(game, arch) for arch in (size or net.arch, rival_size) if arch)
     return sum(costs) / _training_cost_per_sample(game, net.arch)
 
 

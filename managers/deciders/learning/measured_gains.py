@@ -5,9 +5,9 @@ from ringrift_core.evaluation.ratings.estimates import EloEstimate
 
 
 def find_gains(learner: Learner) -> list[Reign]:
-    """The promotions whose gain was shown by the gate or by ratings and has not been lost since, the latest last."""
+    """Return the promotions, oldest first, whose gain the gate or ratings showed and that has not been lost."""
     gains: list[Reign] = []
-    reference: EloEstimate | None = None  # moves only with a gain, so that small steps add up
+    reference: EloEstimate | None = None  # the rating to beat; it moves only with a gain, so that small steps add up
     latest: EloEstimate | None = None
     for reign in _list_surviving_reigns(learner):
         rating = learner.ladder_ratings.get(reign.sha256)
@@ -22,6 +22,8 @@ def find_gains(learner: Learner) -> list[Reign]:
             gains.append(reign)
         if is_gain or reference is None:
             reference = rating
+
+    # A gain has been lost if that champion is clearly stronger than the latest rated one.
     return [gain for gain in gains if not _is_stronger(learner.ladder_ratings.get(gain.sha256), latest)]
 
 

@@ -30,41 +30,42 @@ from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
-FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
+FIRST_CHAMPION_SHARE = 0.5  # minimum time share of gauntlets until there is a champion, for which everybody waits
 FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
-COOLDOWN_S_MAX = 1800.0  # a gauntlet may have taken hours because its node was lost
+COOLDOWN_S_MAX = 1800.0  # longest pause after a gauntlet, which may have taken hours because its node was lost
 PASSES = 2.0  # how often each new sample is drawn
-SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
+SLACK = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
-NET_S = 60.0  # between the starts of two runs, at least
+NET_S = 60.0  # shortest time between the starts of two runs
 COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
-CONTEST_S = 240.0  # for the runs of two competing nets; the matches of the largest take the rest of ten minutes
-BATCH_MIN, BATCH_MAX = 256, 4096  # larger only to use more GPUs
-STEPS_MAX = 4000  # of a run; batches are larger where it has more samples
-STEPS_MIN = 100  # that a run keeps when its batch is enlarged for more GPUs
-GPUS_PER_TRAINER = 20  # of the cluster for each one that trains; KataGo had 10, AlphaZero 80
+CONTEST_S = 240.0  # training time of two competing nets; the matches of the largest take the rest of ten minutes
+BATCH_MIN = 256
+BATCH_MAX = 4096  # exceeded only to use more GPUs
+STEPS_MAX = 4000  # a run that would need more steps gets a larger batch
+STEPS_MIN = 100  # a batch is enlarged for more GPUs only while the run keeps this many steps
+GPUS_PER_TRAINER = 20  # one of this many GPUs in the cluster trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
-CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost of its net; until that is measured
+CPU_COST_PER_S = 5e9  # assumed speed of one core: samples per second times the multiplications of the net
 SIMS_MIN = 16
 SIMS_MAX = 2048
 LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many times faster
-LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
+LOAD_LOW = 1.0  # searches get shallower when the training load would still stay below this
 
 
 @dataclass(frozen=True, slots=True)
 class TrainingAndSelfplayRates:
     """How fast a configuration learns and makes new samples, by its latest runs."""
 
-    samples_per_s: float  # without the time that a run takes to begin and to end
-    batch: int  # with which it learned that fast
-    gpu_headroom: float  # how many times as many GPUs of that machine a larger batch would get
-    rows_per_s: float  # between the latest two runs; 0 after the first
-    cost_growth: float  # how many times as much the net costs now as the one that made those samples
-    since: float  # when the earlier of them was queued
-    latest_at: float  # when the latest was queued
+    samples_per_s: float  # training speed, without the time that a run takes to begin and to end
+    batch: int  # batch size of the measured run
+    gpu_headroom: float  # factor by which a larger batch would multiply the GPUs that train on that machine
+    rows_per_s: float  # selfplay speed between the latest two runs; 0 after the first run
+    cost_growth: float  # cost of the present net, relative to the net that made those samples
+    since: float  # when the second latest run was queued
+    latest_at: float  # when the latest run was queued
     on_gpu: bool = False  # the runs were sized for a GPU
-    mean_rows_per_s: float = 0.0  # over the runs of the last RUN_S, and at least the latest three
+    mean_rows_per_s: float = 0.0  # selfplay speed over the runs of the last RUN_S, and at least the latest three
     speedup: float = 1.0  # the factor in `samples_per_s` that is due to helpers
 
 
@@ -88,8 +89,9 @@ class LearningLoopTuner:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (None, {})  # for the latest jobs
-        self._concurrent: tuple[object, int] = (None, 1)  # runs, for the members that were seen last
+        # Cached results, each with the table of jobs or members that it was computed from.
+        self._speeds: tuple[JobTable | None, Mapping[str, TrainingAndSelfplayRates]] = (None, {})
+        self._concurrent: tuple[object, int] = (None, 1)
 
     def learning_speeds(self, state: ClusterState) -> Mapping[str, TrainingAndSelfplayRates]:
         """The speed of each configuration that has had a run."""
@@ -112,78 +114,95 @@ class LearningLoopTuner:
     def choose_run_size(
         self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True
     ) -> StepsAndBatch:
-        """How much the next run of a configuration learns that has a net already.
+        """Choose the steps and the batch size for the next run of a configuration that already has a net.
 
-        `cost` is above 1 where the net grows or two sizes compete: a step takes that many times as long as before.
-        Such a run learns from the whole window, as far as CONTEST_S allows. Unless the cluster still `has_gpu`,
-        a speed that was measured on one does not count.
+        `cost` is the time of a step relative to earlier runs. It exceeds 1 when the net grows or two sizes compete.
+        Such a run learns from the whole window, as far as CONTEST_S allows. If `has_gpu` is false, a speed that was
+        measured on a GPU is replaced by an estimate for CPUs.
         """
         training = self.settings.training
         learner = state.learner(game)
         if training.steps != "auto":
             return StepsAndBatch(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
+
         speed = self.learning_speeds(state).get(game)
         if speed is not None and speed.on_gpu and not has_gpu:
             net_cost = inference_multiplications(game, learner.nets[learner.player or ""].arch)
             speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
+
+        # Draw each new sample PASSES times, as far as the time for a run allows.
         run_s = RUN_S if cost > 1 else max(RUN_S, self._min_run_interval_s(state, game))
-        most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
-        samples = min(most, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
+        samples_max = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
+        samples = min(samples_max, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
         if cost > 1:
             # Helpers start again for each net, so two shared runs are slower than the measured one.
             starting_s = SHARE_S * (1 - 1 / self.helper_speedup(state, game))
-            most *= (CONTEST_S - starting_s) / RUN_S / cost
-            samples = min(most, max(samples, replay_window_size(learner.total_data.rows)))
+            samples_max *= (CONTEST_S - starting_s) / RUN_S / cost
+            samples = min(samples_max, max(samples, replay_window_size(learner.total_data.rows)))
+
         batch = training.batch_size
         if batch == "auto":
             # A smaller batch gets fewer GPUs and fills them less, so its steps may be no faster than those measured.
-            steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, most / speed.batch)
+            steps_max = STEPS_MAX if speed is None else min(STEPS_MAX, samples_max / speed.batch)
             is_long = speed is not None and cost * samples > DDP_SHARE_S * speed.samples_per_s
-            grouped = DdpGroupPlanner(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
-            trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(grouped))
+            group_gpus = DdpGroupPlanner(state, self.settings).gpus_max(GROUP_BATCH_MAX) if is_long else 0
+            trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(group_gpus))
             batch = _choose_batch_size(samples, steps_max, trainers)
         return StepsAndBatch(max(1, round(samples / batch)), batch)
 
     def helper_speedup(self, state: ClusterState, game: str) -> float:
-        """How many times as fast as one machine a configuration's measured run was."""
+        """Return the speed of a configuration's measured run relative to a single machine."""
         speed = self.learning_speeds(state).get(game)
         return 1.0 if speed is None else speed.speedup
 
     def choose_sims(self, state: ClusterState, game: str) -> int:
-        """Simulations of a full search in a configuration's selfplay by nets."""
+        """Choose the simulations of a full search, so that selfplay makes no more samples than training can use.
+
+        The *load* is the share of its time that training needs to keep up. Starting from the present depth, the
+        simulations double while the load exceeds LOAD_HIGH, and halve while it would stay below LOAD_LOW.
+        """
         configured = self.settings.selfplay.sims
         if configured != "auto":
             return configured
-        playing = next(_recent_search_depths(state, game), None)
-        sims = SIMS_MIN if playing is None else max(SIMS_MIN, playing.sims)
+
+        latest_search = next(_recent_search_depths(state, game), None)
+        sims = SIMS_MIN if latest_search is None else max(SIMS_MIN, latest_search.sims)
         speeds = self.learning_speeds(state)
         speed = speeds.get(game)
         if speed is None or not speed.rows_per_s:
             return sims
-        recent = {it.sims for it in takewhile(lambda it: it.until >= speed.since, _recent_search_depths(state, game))}
+
+        # Measure the load. If configurations take turns at training, their loads add up.
         runs = self._concurrent_runs_max(state)
         competing = speeds if runs < len(speeds) else {game: speed}
-        load = max(self._training_time_share(speed), sum(map(self._training_time_share, competing.values())) / runs)
+        total_load = sum(map(self._training_time_share, competing.values()))
+        load = max(self._training_time_share(speed), total_load / runs)
         if min_new_net_interval_s(state, game):  # paid samples should not leave the window before a run has seen them
             interval_s = min(speed.latest_at - speed.since, max(RUN_S, self._min_run_interval_s(state, game)))
             new_samples = speed.rows_per_s / speed.cost_growth * interval_s
             window = replay_window_size(state.learner(game).total_data.rows + int(new_samples))
             load = max(load, LOAD_HIGH * new_samples / max(1, window))
+
+        # The load is proportional to the samples per simulation, so dividing by those predicts it at any depth.
         # With mixed searches or a net that has grown, this is a lower bound: enough to deepen, but not to go back.
-        load /= self._samples_per_sim(max(SIMS_MIN, min(recent, default=sims)))
-        load = max(load, self._current_run_load(state, game, speed))
-        is_exact = recent <= {sims} and all(other.cost_growth == 1 for other in competing.values())
-        while sims < SIMS_MAX and load * self._samples_per_sim(sims) > LOAD_HIGH:
+        searches = takewhile(lambda search: search.until >= speed.since, _recent_search_depths(state, game))
+        recent_sims = {search.sims for search in searches}
+        unit_load = load / self._samples_per_sim(max(SIMS_MIN, min(recent_sims, default=sims)))
+        unit_load = max(unit_load, self._current_run_load(state, game, speed))
+        is_exact = recent_sims <= {sims} and all(other.cost_growth == 1 for other in competing.values())
+        while sims < SIMS_MAX and unit_load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
-        # Samples are counted in bursts, so the minute between two short runs can show half of the true rate.
+
+        # Going back also takes a low mean rate. Samples are counted in bursts, so the minute between two short runs
+        # can show half of the true rate.
         mean_load = self._training_time_share(replace(speed, rows_per_s=speed.mean_rows_per_s))
-        load = max(load, mean_load / self._samples_per_sim(sims))
-        while is_exact and sims > SIMS_MIN and load * self._samples_per_sim(sims // 2) < LOAD_LOW:
+        unit_load = max(unit_load, mean_load / self._samples_per_sim(sims))
+        while is_exact and sims > SIMS_MIN and unit_load * self._samples_per_sim(sims // 2) < LOAD_LOW:
             sims = max(SIMS_MIN, sims // 2)
         return sims
 
     def _current_run_load(self, state: ClusterState, game: str, speed: TrainingAndSelfplayRates) -> float:
-        """A lower bound on the load since the run in progress was queued, for searches with a sample per simulation.
+        """Return a lower bound on the load since the active run was queued, scaled to one sample per simulation.
 
         Finished runs show new machines only ten minutes later, and a hundred GPUs fill many windows in that time.
         """
@@ -208,10 +227,10 @@ class LearningLoopTuner:
         return PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / headroom
 
     def _samples_per_sim(self, sims: int) -> float:
-        """Only full searches make samples."""
+        """Return the mean number of samples per simulation. Cheap searches cost simulations but make no sample."""
         selfplay = self.settings.selfplay
-        cheap, full = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
-        return full / (full * sims + (1 - full) * cheap)
+        cheap_sims, full_share = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
+        return full_share / (full_share * sims + (1 - full_share) * cheap_sims)
 
 
 def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
@@ -233,7 +252,7 @@ def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float
 
 
 def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> float:
-    """Seconds until these ended jobs, the oldest first, have taken only `share` of the time."""
+    """Return the seconds to wait so that `jobs` have taken only `share` of the time. Pass the oldest job first."""
     free_at = 0.0
     for job in jobs:
         if job.started_at is not None and job.ended_at is not None:
@@ -258,7 +277,7 @@ def _round_gpu_count(gpus: int) -> int:
 
 
 def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: TrainingTask) -> float:
-    """How many times as many GPUs as a run had should train on its machine."""
+    """Return the GPUs that should train on a run's machine, as a multiple of those that the run used."""
     member = state.members.get(job.node or "")
     if member is None or member.gpus <= 1:
         return 1.0
@@ -267,10 +286,10 @@ def _gpu_headroom(state: ClusterState, settings: Settings, job: Job, task: Train
 
 def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
     """The smallest batch that needs at most `steps_max` steps, and uses all `trainers` if STEPS_MIN remain."""
-    filling = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
+    filling_batch = trainers * SAMPLES_PER_DEVICE if trainers > 1 else 0
     batch = BATCH_MIN
-    wanted = min(filling, samples / STEPS_MIN)
-    while 2 * batch <= max(BATCH_MAX, filling) and (samples / batch > steps_max or 2 * batch <= wanted):
+    wanted_batch = min(filling_batch, samples / STEPS_MIN)
+    while 2 * batch <= max(BATCH_MAX, filling_batch) and (samples / batch > steps_max or 2 * batch <= wanted_batch):
         batch *= 2
     return batch
 
@@ -284,50 +303,57 @@ def _recent_search_depths(state: ClusterState, game: str) -> Iterator[SelfplaySe
 
 
 def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[str, TrainingAndSelfplayRates]]:
-    """The speed of each configuration by its latest two runs that succeeded."""
+    """Yield the rates of each configuration, measured from its latest successful runs."""
     runs: dict[str, list[tuple[Job, TrainingTask]]] = {game: [] for game in settings.games}
-    shared = set[str]()
+    runs_with_helpers = set[str]()
     for job in reversed(state.jobs.finished.values()):
         if job.task.kind == "helper":
-            shared.add(job.task.run)
+            runs_with_helpers.add(job.task.run)
         elif isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
             runs[job.game].append((job, job.task))
-            if all(len(found) > RUN_S / NET_S for found in runs.values()):
+            if all(len(history) > RUN_S / NET_S for history in runs.values()):
                 break
-    for game, found in runs.items():
-        if not found:
+
+    for game, game_runs in runs.items():
+        if not game_runs:
             continue
-        latest, task = found[0]
-        earlier, before = found[:2][-1]
+        latest, latest_task = game_runs[0]
+        earlier, earlier_task = game_runs[:2][-1]  # the same run if there is only one
         between_s = latest.queued_at - earlier.queued_at
-        rows = task.rows_made - before.rows_made
-        # A smaller net says nothing of a larger one, and short runs seem slow.
-        comparable = found[:1] if task.sized_for == "cpu" and before.sized_for == "gpu" else found[:2]
-        job, run = max(comparable, key=lambda it: (_trained_inference_cost(it[0]), _samples_per_s(*it)))
-        player = state.learner(game).nets.get(before.parent or "")
+        rows = latest_task.rows_made - earlier_task.rows_made
+
+        # Measure the run with the larger net, or else the faster run: a smaller net says nothing of a larger one, and
+        # short runs seem slow.
+        comparable = (
+            game_runs[:1] if latest_task.sized_for == "cpu" and earlier_task.sized_for == "gpu" else game_runs[:2]
+        )
+        job, run = max(comparable, key=lambda pair: (_trained_inference_cost(pair[0]), _samples_per_s(*pair)))
+        player = state.learner(game).nets.get(earlier_task.parent or "")
+        cost_growth = 1.0
+        if player is not None:
+            cost_growth = max(1.0, _trained_inference_cost(job) / inference_multiplications(game, player.arch))
+
         speed = TrainingAndSelfplayRates(
             samples_per_s=_samples_per_s(job, run),
             batch=run.batch,
             gpu_headroom=_gpu_headroom(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            cost_growth=1.0
-            if player is None
-            else max(1.0, _trained_inference_cost(job) / inference_multiplications(game, player.arch)),
+            cost_growth=cost_growth,
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
-            mean_rows_per_s=_mean_selfplay_rate(found),
-            speedup=_measure_helper_speedup(job, run) if job.id in shared else 1.0,
+            mean_rows_per_s=_mean_selfplay_rate(game_runs),
+            speedup=_measure_helper_speedup(job, run) if job.id in runs_with_helpers else 1.0,
         )
         yield game, speed
 
 
 def _mean_selfplay_rate(runs: Sequence[tuple[Job, TrainingTask]]) -> float:
-    """The rate of new samples over RUN_S, or two intervals if that is longer, up to the first of `runs`: the latest."""
+    """Return new samples per second over the last RUN_S, or three runs if that is longer. `runs` is newest first."""
     latest, task = runs[0]
-    recent = sum(latest.queued_at - job.queued_at <= RUN_S for job, _ in runs)
-    earliest, before = runs[: max(3, recent)][-1]
-    return (task.rows_made - before.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
+    recent_count = sum(latest.queued_at - job.queued_at <= RUN_S for job, _ in runs)
+    earliest, earliest_task = runs[: max(3, recent_count)][-1]
+    return (task.rows_made - earliest_task.rows_made) / max(1.0, latest.queued_at - earliest.queued_at)
 
 
 def _measure_helper_speedup(job: Job, task: TrainingTask) -> float:

@@ -28,8 +28,9 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy
 
 DAY_S = 86_400.0
-FETCH_S = 60.0  # in which a gauntlet usually comes from the node that played it
-ReadResult = Callable[[str, str], GauntletResult]  # of a config key and the result's stem; StorageError
+FETCH_S = 60.0  # a gauntlet result usually arrives from the node that played it within this time
+# Takes a config key and the result's stem, and may raise StorageError.
+ReadResult = Callable[[str, str], GauntletResult]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +45,7 @@ FindBlocker = Callable[[Learner, NetRecord], PromotionBlocker | None]  # must re
 
 
 def no_blocker(_learner: Learner, _net: NetRecord) -> PromotionBlocker | None:
-    """For clusters in which nothing comes from guests."""
+    """Block no promotion. This suits clusters in which nothing comes from guests."""
     return None
 
 
@@ -53,12 +54,12 @@ class PromotionController:
 
     def __init__(self, settings: LiveSettings, read_result: ReadResult, blocker: FindBlocker = no_blocker) -> None:
         self._settings = settings
-        self._read = read_result
+        self._read_result = read_result
         self._find_blocker = blocker
         self.requested = set[str]()  # nets that had passed before a person submitted them
         self.refused = dict[str, str]()  # gauntlets that were passed but lead to no promotion, and why
         self.outdated = set[str]()  # first gauntlets from before finalization, which have to be played again
-        self._wanted = dict[str, float]()  # gauntlets that are not here yet, and since when
+        self._missing_since = dict[str, float]()  # gauntlets that are not here yet, and since when
 
     @property
     def settings(self) -> Settings:
@@ -72,15 +73,21 @@ class PromotionController:
         return PromotionPolicy(thresholds)
 
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
-        """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""
+        """Promote the nets that have passed, or with `only_requested` only those that a person has submitted.
+
+        This reads gauntlet results from disk, so do not call it on the event loop's thread.
+        """
         games = () if only_requested else self.settings.active_games
         learners = state.learners.values()
-        found = (self._decide_for_config(state, it, now, is_automatic=it.game in games) for it in learners)
-        return sum(found, Decision())
+        decisions = (
+            self._decide_for_config(state, learner, now, is_automatic=learner.game in games) for learner in learners
+        )
+        return sum(decisions, Decision())
 
     def _decide_for_config(self, state: ClusterState, learner: Learner, now: float, *, is_automatic: bool) -> Decision:
         passed = passed_nets(learner)
         requested = [net for net in passed if self.is_user_submitted(state, net) and net.gauntlet not in self.refused]
+        # A submitted net goes first, and the settings that hold back automatic promotions do not apply to it.
         if not requested:
             if not is_automatic:
                 return Decision()
@@ -91,16 +98,20 @@ class PromotionController:
             reason = self._hold_reason(learner, passed[-1], now)
             if reason is not None:
                 return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=True),))
+
         net = (requested or passed)[-1]
         decision = self._decide_promotion(state, learner, net, now)
         if net.gauntlet is not None and any(wait.type is ConditionType.WORK_STUCK for wait in decision.waits):
             self.refused[net.gauntlet] = decision.waits[0].message
+
         if not decision.commands and not requested:
             # Verification may take longer than a gauntlet, and then the newest net would always be waiting for it.
             verified = (older for older in reversed(passed[:-1]) if self._find_blocker(learner, older) is None)
             fallback = next(verified, None)
-            if fallback is not None and (earlier := self._decide_promotion(state, learner, fallback, now)).commands:
-                return earlier
+            if fallback is not None:
+                fallback_decision = self._decide_promotion(state, learner, fallback, now)
+                if fallback_decision.commands:
+                    return fallback_decision
         return decision
 
     def is_user_submitted(self, state: ClusterState, net: NetRecord) -> bool:
@@ -110,23 +121,26 @@ class PromotionController:
         return net.sha256 in self.requested or (isinstance(task, GauntletTask) and task.form.asked)
 
     def _decide_promotion(self, state: ClusterState, learner: Learner, net: NetRecord, now: float) -> Decision:
-        """The promotion of a net that has passed, if its stored gauntlet confirms it; else a wait with the reason."""
+        """Promote a net if its stored gauntlet result confirms the pass. Otherwise return the reason for waiting."""
         stem = net.gauntlet or ""
         try:
-            result = self._read(learner.game, stem)
+            result = self._read_result(learner.game, stem)
         except StorageError as error:
-            is_late = now - self._wanted.setdefault(stem, now) >= FETCH_S
+            is_late = now - self._missing_since.setdefault(stem, now) >= FETCH_S
             reason = f"the gauntlet result cannot be read: {error}"
             return Decision(waits=(wait_condition(learner.game, "promotion", reason, is_stuck=is_late),))
-        present = replace(build_promotion_context(learner), stores_ablations=state.schema_version >= NO_NET_SCHEMA)
-        if present.stores_ablations and not result.isolates_net:
+
+        # The verdict in the state is only a node's report, so apply the policy to the games themselves.
+        context = replace(build_promotion_context(learner), stores_ablations=state.schema_version >= NO_NET_SCHEMA)
+        if context.stores_ablations and not result.isolates_net:
             self.outdated.add(stem)
-        decision = self._policy.decide(result, present)
+        decision = self._policy.decide(result, context)
         if not decision.promoted or decision.candidate != net.sha256:
             return Decision(waits=(wait_condition(learner.game, "promotion", decision.reason, is_stuck=True),))
         if (blocker := self._find_blocker(learner, net)) is not None:
             wait = wait_condition(learner.game, "promotion", blocker.reason, is_stuck=blocker.is_final)
             return Decision(waits=(wait,))
+
         payload = Promote(
             game=learner.game,
             candidate=net.sha256,
@@ -160,9 +174,12 @@ class PromotionController:
                 "a net has passed, but promotion.auto_promote (RINGRIFT_AUTO_PROMOTE) is false; promote it with "
                 f"`ringrift promote --game {learner.game} --model models/versions/{net.sha256}.pth`"
             )
-        recent = sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
-        if promotion.max_promotions_per_day is not None and recent >= promotion.max_promotions_per_day:
-            return f"the limit of {recent} promotions in 24 hours has been reached (promotion.max_promotions_per_day)"
+        recent_count = sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
+        if promotion.max_promotions_per_day is not None and recent_count >= promotion.max_promotions_per_day:
+            return (
+                f"the limit of {recent_count} promotions in 24 hours has been reached "
+                "(promotion.max_promotions_per_day)"
+            )
         return None
 
 

@@ -22,9 +22,9 @@ from ringrift_core.players.ladder import ladder_rungs
 from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
-SMALL_BOARD_GAMES = 200  # per opponent: a win rate to within 7 points
-LARGE_BOARD_GAMES = 64  # to within 12 points; a game there costs up to twenty times as much
-LINK_STEP_ELO = 100.0  # between two links; each one adds its error, so a chain should have few
+SMALL_BOARD_GAMES = 200  # games per opponent, which measure a win rate to within 7 points
+LARGE_BOARD_GAMES = 64  # these measure it to within 12 points; a game there costs up to twenty times as much
+LINK_STEP_ELO = 100.0  # distance between two links; each link adds its error, so a chain should have few
 LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successor might get only a bound
 
 
@@ -36,7 +36,10 @@ class RatingScheduler:
         self._withdrawn = withdrawn
 
     def decide(self, state: ClusterState, now: float, only_nets: Collection[str] | None = None) -> Decision:
-        """The ratings that are due, also in games that are only served; with `only_nets`, of these if they passed."""
+        """Queue the ratings that are due, including those of games that are served but not trained.
+
+        If `only_nets` is given, rate only those nets, provided that they passed the gate.
+        """
         decision = Decision()
         for learner in state.learners.values():
             reign = learner.current_reign
@@ -50,7 +53,7 @@ class RatingScheduler:
         """Whether the champion is unrated, has met an earlier `expert`, or was rated by a withdrawn guest."""
         if state.schema_version < RatingTask.SINCE or learner.game in self._settings.paused_games:
             return False
-        rating = learner.ladder_ratings.get(learner.champion or "")
+        rating = None if learner.champion is None else learner.ladder_ratings.get(learner.champion)
         if rating is None or rating.vs_bundled.opponent in VERSIONED_EXPERTS[:-1]:
             return True
         return rating.node in self._withdrawn()
@@ -65,7 +68,8 @@ class RatingScheduler:
         if (left_s := self._cooldown_s(state, game, reign, now)) > 0:
             reason = f"the champion will be rated in {left_s:.0f} s (evaluation.time_share)"
             return Decision(waits=(wait_condition(game, "rating", reason),))
-        # The file of a link may be lost, and a bound is better than no rating.
+
+        # After a failure, do without links: the file of a link may be lost, and a bound is better than no rating.
         has_failed = failure_streak(state, game, "rating").count > 0
         task = RatingTask(
             game=game,
@@ -97,10 +101,11 @@ class RatingScheduler:
 
 
 def choose_links(learner: Learner, withdrawn: Collection[str] = ()) -> tuple[RatingLink, ...]:
-    """The highest former champions of a chain that begins at the top rung and rises in steps of LINK_STEP_ELO.
+    """Choose the former champions that serve as opponents above the top rung of the ladder.
 
-    A link is the successor of the champion that reached the step. That one was selected by its own rating, which is
-    therefore too high on average, and such errors would add up along the chain.
+    These *links* are the highest of a chain that begins at the top rung and rises in steps of LINK_STEP_ELO. A link is
+    the successor of the champion that reached the step. The latter was selected by its own rating, which is therefore
+    too high on average, and such errors would add up along the chain.
     """
     links = []
     top_elo: float = ladder_rungs(learner.game)[-1].elo

@@ -15,8 +15,7 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import RollBack, SuspendAutoRollbacks
-from managers.state.records.learners import Learner
-from managers.state.records.learners import RollbackRecord as StateRollback
+from managers.state.records.learners import Learner, RollbackRecord
 from managers.state.records.rating_lookups import elo_at_promotion
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
@@ -33,7 +32,7 @@ from ringrift_core.registry import (
     Trigger,
 )
 
-VERSION_MIN = 1  # in an event: clients of 0.1.0 refuse less, which nets that were never trained have
+VERSION_MIN = 1  # events give an untrained net this version, because clients of 0.1.0 refuse version 0
 
 
 class RollbackManager:
@@ -54,7 +53,7 @@ class RollbackManager:
         self._policy = RollbackPolicy(self.thresholds)
 
     def decide(self, state: ClusterState, now: float) -> Decision:
-        """Rollbacks that the games call for; some milliseconds of computing per configuration."""
+        """Roll back the champions whose games call for it. This takes some milliseconds per configuration."""
         return sum((self._decide_game(state, game, now) for game in self._settings.active_games), Decision())
 
     def should_rollback(
@@ -67,7 +66,10 @@ class RollbackManager:
         return policy.should_rollback(collect_canary_observations(learner), utc_datetime(now))
 
     def rollback(self, learner: Learner, trigger: Trigger, reason: str, to: str | None = None) -> RollBack | None:
-        """The command that replaces the champion by `to`, or by the champion before it; None when there is none."""
+        """Build the command that replaces the champion by `to`, which defaults to the previous champion.
+
+        Return None if there is no champion or no net to return to.
+        """
         target = to or learner.rollback_target
         if learner.champion is None or target is None:
             return None
@@ -78,6 +80,7 @@ class RollbackManager:
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
+
         if unconfirmed := self._unconfirmed_reason(state, learner, now):
             wait = wait_condition(game, "rollback", f"{decision.reason}; {unconfirmed}", is_stuck=True)
             return Decision(waits=(wait,))
@@ -86,10 +89,11 @@ class RollbackManager:
             return Decision(waits=(wait_condition(learner.game, "rollback", f"{decision.reason}; {reason}"),))
         if decision.action is Action.HALT or decision.trigger is None:
             return Decision((SuspendAutoRollbacks(game=learner.game, reason=decision.reason),))
+
         payload = self.rollback(learner, decision.trigger, decision.reason)
         assert payload is not None, "the policy holds where there is nothing to go back to"
-        found = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
-        return Decision((payload.model_copy(update={"metrics": found}),))
+        metrics = {name: None if value is None else float(value) for name, value in asdict(decision.statistics).items()}
+        return Decision((payload.model_copy(update={"metrics": metrics}),))
 
     def _unconfirmed_reason(self, state: ClusterState, learner: Learner, now: float) -> str:
         """Why the games that call for a rollback cannot be relied on yet; "" if they can."""
@@ -112,21 +116,21 @@ def collect_canary_observations(learner: Learner) -> Observations:
     """The canary games, failed games and baselines of the current champion, for RollbackPolicy."""
     reign = learner.current_reign
     assert reign is not None, "without a champion nothing is observed"
-    known = {learner.rollback_target, *(baseline.opponent for baseline in learner.baselines)}
+    opponents = {learner.rollback_target, *(baseline.opponent for baseline in learner.baselines)}
     return Observations(
         key=ConfigKey.parse(learner.game),
         production=reign.sha256,
         previous=learner.rollback_target,
         installed_at=utc_datetime(reign.at),
-        baselines=tuple(Baseline(it.opponent, it.blocks) for it in learner.baselines),
+        baselines=tuple(Baseline(baseline.opponent, baseline.blocks) for baseline in learner.baselines),
         blocks=tuple(
             CanaryBlock(reign.sha256, utc_datetime(seen.at), seen.opponent, won)
             for seen in learner.seen
-            if seen.opponent in known
+            if seen.opponent in opponents
             for won in seen.wins
         ),
         jobs=tuple(JobReport(reign.sha256, utc_datetime(job.at), job.games, job.failed) for job in learner.job_games),
-        rollbacks=tuple(utc_datetime(it.at) for it in learner.rollbacks if it.trigger != "manual"),
+        rollbacks=tuple(utc_datetime(rollback.at) for rollback in learner.rollbacks if rollback.trigger != "manual"),
     )
 
 
@@ -136,9 +140,9 @@ def get_rollback_history(
     model_id: str | None = None,
     limit: int | None = None,
 ) -> tuple[RollbackEvent, ...]:
-    """The rollbacks of some configurations, or of the one that `model_id` names, newest first.
+    """Return the rollbacks of the learners, newest first. `model_id` restricts them to one configuration.
 
-    `versions` has numbers by digest; any other net gets its generation.
+    `versions` maps digests to version numbers. A net that it lacks is numbered by its generation.
     """
     chosen = (learner for learner in learners if model_id in {None, learner.game})
     events = [
@@ -153,7 +157,7 @@ def utc_datetime(at: float) -> datetime:
     return datetime.fromtimestamp(at, UTC)
 
 
-def _build_rollback_event(learner: Learner, rollback: StateRollback, versions: Mapping[str, int]) -> RollbackEvent:
+def _build_rollback_event(learner: Learner, rollback: RollbackRecord, versions: Mapping[str, int]) -> RollbackEvent:
     return RollbackEvent(
         model_id=learner.game,
         from_version=versions.get(rollback.from_sha256) or learner.net_version(rollback.from_sha256) or VERSION_MIN,

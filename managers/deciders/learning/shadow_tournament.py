@@ -27,32 +27,34 @@ class ShadowTournament:
         self._withdrawn = withdrawn
 
     def decide(self, state: ClusterState, now: float) -> Decision:
-        """Shadow tournaments that are due, and cancellations of those of former champions."""
+        """Queue the canary jobs that are due, and cancel those of former champions."""
         return sum((self._decide_canary_jobs(state, game, now) for game in self._settings.active_games), Decision())
 
     def _decide_canary_jobs(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = state.learner(game)
         reign = learner.current_reign
         opponents = canary_opponents(learner)
-        active = state.jobs.active_for_game(game, "canary")
-        if reign is None or not opponents or active:
+        canaries = state.jobs.active_for_game(game, "canary")
+        if reign is None or not opponents or canaries:
             return Decision(tuple(
                 Cancel(job=job.id, reason="the tested net is no longer champion")
-                for job in active if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
+                for job in canaries if isinstance(job.task, CanaryTask) and job.task.model != learner.champion
             ))  # fmt: skip
+
         pause = backoff_condition(state, game, "canary", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
             return Decision(waits=(pause,))
-        unproven = self._initial_canary_games_left(learner, now)
-        left_s = 0.0 if unproven else self._due_in_s(learner, now)
+        games_left = self._initial_canary_games_left(learner, now)
+        left_s = 0.0 if games_left else self._due_in_s(learner, now)
         if left_s > 0:
             reason = f"the next check of the champion starts in {left_s:.0f} s"
             return Decision(waits=(wait_condition(game, "canary", reason),))
+
         task = CanaryTask(
             game=game,
             model=reign.sha256,
             opponents=opponents,
-            games=self._games_per_opponent(learner, unproven, len(opponents)),
+            games=self._games_per_opponent(learner, games_left, len(opponents)),
             number=learner.canaries,
             seed=derive_seed(f"{self._settings.seed}/canary/{game}", reign.seq),
             search=reign.search,
@@ -61,10 +63,10 @@ class ShadowTournament:
         return Decision((Enqueue(task=task, priority=CANARY_PRIORITY, attempts_max=attempts),))
 
     def _initial_canary_games_left(self, learner: Learner, now: float) -> int:
-        """Games that the champion still has to play before a disaster would have shown."""
+        """Return how many games remain of the first batch after a promotion, or after the latest withdrawal."""
         players = ConfigKey.parse(learner.game).players
         since = max((at for at in self._withdrawn().values() if at <= now), default=0.0)
-        blocks = sum(len(it.wins) for it in learner.seen if it.at >= since)
+        blocks = sum(len(batch.wins) for batch in learner.seen if batch.at >= since)
         return max(0, self._settings.evaluation.proving_games - players * blocks)
 
     def _due_in_s(self, learner: Learner, now: float) -> float:
@@ -72,14 +74,18 @@ class ShadowTournament:
             return 0.0
         return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now
 
-    def _games_per_opponent(self, learner: Learner, unproven: int, opponents: int) -> int:
-        """Games against each opponent, in whole blocks: `unproven` in total, at least those of the setting."""
+    def _games_per_opponent(self, learner: Learner, games_left: int, opponents: int) -> int:
+        """Divide `games_left` among the opponents, rounding up to the configured minimum and to whole blocks."""
         players = ConfigKey.parse(learner.game).players
-        games = max(self._settings.evaluation.shadow_games_per_config, -(-unproven // opponents))
+        games = max(self._settings.evaluation.shadow_games_per_config, -(-games_left // opponents))
         return -(-games // players) * players
 
 
 def canary_opponents(learner: Learner) -> tuple[str, ...]:
     """The champion's opponents: the one before it, and the heuristic if its score against that was measured."""
-    frozen = ("heuristic",) if learner.baselines else ()
-    return (*((learner.rollback_target,) if learner.rollback_target else ()), *frozen)
+    opponents = []
+    if learner.rollback_target:
+        opponents.append(learner.rollback_target)
+    if learner.baselines:
+        opponents.append("heuristic")
+    return tuple(opponents)

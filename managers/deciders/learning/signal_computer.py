@@ -31,12 +31,12 @@ class TrainingSignals:
 
     game: str
     elo: float | None  # of the champion
-    elo_margin: float | None  # 95 %
+    elo_margin: float | None  # half-width of the 95 % interval
     elo_per_h: float
     freshness_h: float | None  # age of the newest games
     new_games: int
     games_wanted: int
-    rows_per_new_row: float  # draws for each sample ever made
+    rows_per_new_row: float  # how often training has drawn each sample, on average
     stuck: int  # candidates in a row that did not pass
     regression: bool
     urgency: TrainingUrgency
@@ -79,17 +79,20 @@ class UnifiedSignalComputer:
 
 def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float] | None:
     """A net's Elo and 95 % margin with the search that gauntlets use; None when it is not rated."""
-    best = learner.rating(sha256)
-    return None if best is None else (best.elo, best.margin)
+    rating = learner.rating(sha256)
+    return None if rating is None else (rating.elo, rating.margin)
 
 
 def elo_gain_per_hour(learner: Learner) -> float:
     """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
     rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in learner.reigns]
-    known = [(at, rating[0]) for at, rating in rated if rating is not None]
-    if len(known) < 2 or known[-1][0] <= known[0][0]:
+    points = [(at, rating[0]) for at, rating in rated if rating is not None]
+    if not points:
         return 0.0
-    return (known[-1][1] - known[0][1]) / ((known[-1][0] - known[0][0]) / 3600)
+    first_at, first_elo = points[0]
+    last_at, last_elo = points[-1]
+    hours = (last_at - first_at) / 3600
+    return (last_elo - first_elo) / hours if hours > 0 else 0.0
 
 
 def _has_regressed(learner: Learner) -> bool:
@@ -100,12 +103,12 @@ def _has_regressed(learner: Learner) -> bool:
     return latest.elo + latest.margin + REGRESSION_ELO < before.elo - before.margin
 
 
-def _training_urgency(learner: Learner, ready: float, now: float) -> TrainingUrgency:
+def _training_urgency(learner: Learner, new_games_share: float, now: float) -> TrainingUrgency:
     newest = learner.total_data.newest_at
     if newest and (now - newest) / 3600 > STALE_H:
         return TrainingUrgency.CRITICAL
     if _has_regressed(learner) or failed_candidate_streak(learner) >= CANDIDATES_STUCK:
         return TrainingUrgency.HIGH
-    if ready >= 1.0:
+    if new_games_share >= 1.0:
         return TrainingUrgency.NORMAL
-    return TrainingUrgency.LOW if ready >= 0.5 else TrainingUrgency.NONE
+    return TrainingUrgency.LOW if new_games_share >= 0.5 else TrainingUrgency.NONE

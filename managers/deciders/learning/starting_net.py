@@ -17,10 +17,13 @@ from ringrift_core.game.config_key import ConfigKey
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
     """The state that the leader's deciders see: each lost current net is replaced by the last available one."""
-    learners = {game: it for game, it in state.learners.items() if it.current in lost}
+    learners = {game: learner for game, learner in state.learners.items() if learner.current in lost}
     if not learners:
         return state
-    resumed = {game: it.model_copy(update={"current": last_available_net(it, lost)}) for game, it in learners.items()}
+    resumed = {
+        game: learner.model_copy(update={"current": last_available_net(learner, lost)})
+        for game, learner in learners.items()
+    }
     return state.model_copy(update={"learners": {**state.learners, **resumed}})
 
 
@@ -38,7 +41,7 @@ def last_available_net(learner: Learner, lost: Collection[str]) -> str | None:
 
 
 def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterator[Condition]:
-    """A condition for each lost current net; `lost` has their digests by configuration."""
+    """Yield a condition for each lost current net. `lost` maps configurations to the digests of those nets."""
     for game, sha256 in lost.items():
         fallback = last_available_net(state.learner(game), lost.values())
         text = f"the newest net of {game}, {sha256[:16]}, is only on machines that are not responding"
@@ -49,9 +52,10 @@ def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterato
 
 
 def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
-    """A related configuration with its champion's digest; None without one, or when `game` has had a net already.
+    """Find a champion that can be adapted to `game`, and return its configuration and digest.
 
-    A larger board changes less than another player does, so the nearest number of players comes first.
+    Return None if there is none, or if `game` has already had a net. A larger board changes less than another player
+    does, so the nearest number of players comes first.
     """
     if state.learner(game).has_learning_started:
         return None
@@ -59,10 +63,13 @@ def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | N
 
     def distance(learner: Learner) -> tuple[int, int]:
         champion = learner.nets.get(learner.champion or "")
-        return abs(ConfigKey.parse(learner.game).players - key.players), -(champion.samples_total if champion else 0)
+        samples = champion.samples_total if champion else 0
+        return abs(ConfigKey.parse(learner.game).players - key.players), -samples
 
     related = [
-        it for it in state.learners.values() if it.champion and _has_same_board_shape(ConfigKey.parse(it.game), key)
+        other
+        for other in state.learners.values()
+        if other.champion and _has_same_board_shape(ConfigKey.parse(other.game), key)
     ]
     nearest = min(related, key=distance, default=None)
     return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)

@@ -14,31 +14,34 @@ from ringrift_core.config.settings_sections import MACHINES_MAX
 from ringrift_core.nn.net_cost import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
 
-PLAYER_BYTES_S = 200_000  # of new nets into each player
-HELPER_BYTES_S = 100_000  # of shared runs, for each rented machine in the cluster
-RUN_COPY_BYTES_S = 20_000  # of copies of runs, likewise
-RUN_COPY_BYTES_S_MAX = 1_000_000  # of one run: a state of 400 MB every 7 minutes
-LEADER_BYTES_S = 1_200_000  # of all new nets into the leader: a fifth of a 50 Mbit/s link
-LEADER_NET_S = 20.0  # between two nets on average, because the leader needs a few CPU seconds to read each
-CHAMPIONS_BYTES_MAX = 16_000_000  # of all champions together, up to which rented machines install them too
-ROUNDED_SHARE, EXACT_SHARE = 0.36, 0.85  # of a net's file that is left in byte planes; measured
+PLAYER_BYTES_S = 200_000  # budget for the new nets that each selfplay machine downloads
+HELPER_BYTES_S = 100_000  # budget for shared runs, per rented machine in the cluster
+RUN_COPY_BYTES_S = 20_000  # budget for backup copies of runs, per rented machine in the cluster
+RUN_COPY_BYTES_S_MAX = 1_000_000  # limit for the copies of one run: a state of 400 MB every 7 minutes
+LEADER_BYTES_S = 1_200_000  # budget for all new nets that the leader downloads: a fifth of a 50 Mbit/s link
+LEADER_NET_S = 20.0  # shortest mean time between two nets, because the leader needs a few CPU seconds to read each
+CHAMPIONS_BYTES_MAX = 16_000_000  # rented machines install the champions only up to this total size
+# The measured share of a net's file that remains after compression in byte planes, with rounded and exact weights.
+ROUNDED_SHARE = 0.36
+EXACT_SHARE = 0.85
 
 
 def estimate_net_transfer_bytes(size_bytes: int) -> int:
     """About how many bytes are sent for a trained net whose file has this size."""
-    return round(size_bytes * (ROUNDED_SHARE if size_bytes >= WEIGHT_BYTES * ROUNDED_WEIGHTS_MIN else EXACT_SHARE))
+    is_rounded = size_bytes >= WEIGHT_BYTES * ROUNDED_WEIGHTS_MIN
+    return round(size_bytes * (ROUNDED_SHARE if is_rounded else EXACT_SHARE))
 
 
 def min_new_net_interval_s(state: ClusterState, game: str) -> float:
     """The shortest time between two nets of a configuration that the budgets allow; 0 without rented machines."""
     if not any(map(state.is_rented, chain(state.members, state.invitations))):
         return 0.0
-    sent = {
+    transfer_bytes = {
         name: estimate_net_transfer_bytes(_net_file_bytes(learner, learner.current))
         for name, learner in state.learners.items()
     }
-    leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in sent.values() if size)
-    return max(leader_s, sent.get(game, 0) / PLAYER_BYTES_S)
+    leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in transfer_bytes.values() if size)
+    return max(leader_s, transfer_bytes.get(game, 0) / PLAYER_BYTES_S)
 
 
 def helper_traffic_bytes(size_bytes: int) -> int:
@@ -48,9 +51,11 @@ def helper_traffic_bytes(size_bytes: int) -> int:
 
 def affordable_helpers(state: ClusterState, size_bytes: int, run_s: float, runs: int) -> int:
     """How many helpers each of `runs` concurrent runs may have, if one begins every `run_s`."""
-    if not (rented := _count_rented(state)):
+    rented_count = _count_rented(state)
+    if not rented_count:
         return MACHINES_MAX - 1
-    return min(MACHINES_MAX - 1, int(rented * HELPER_BYTES_S * run_s / runs / max(1, helper_traffic_bytes(size_bytes))))
+    budget_bytes = rented_count * HELPER_BYTES_S * run_s / runs
+    return min(MACHINES_MAX - 1, int(budget_bytes / max(1, helper_traffic_bytes(size_bytes))))
 
 
 def run_backup_interval_s(state: ClusterState, trainer: str, size_bytes: int) -> float:

@@ -31,9 +31,9 @@ from ringrift_core.training.sample_reuse import plan_training_steps
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80
-LATER_RATE = 0.5  # of the first run's learning rate, in runs that continue from a net
-THREADS_MAX = 256  # of a run, as its spec allows
-STEPS_MAX = (1 << 31) - 1  # the same
+LATER_RATE = 0.5  # factor on the learning rate of runs that continue from a net
+THREADS_MAX = 256  # the most threads that a job spec allows
+STEPS_MAX = (1 << 31) - 1  # the most steps that a job spec allows
 
 
 class TrainingCoordinator:
@@ -41,32 +41,33 @@ class TrainingCoordinator:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._pace = LearningLoopTuner(settings)
+        self._tuner = LearningLoopTuner(settings)
 
     def decide(
         self, state: ClusterState, now: float, *, has_gpu: bool = True, silent: Collection[str] = ()
     ) -> Decision:
-        """Training jobs to queue; the configuration that was trained longest ago comes first.
+        """Queue the training runs that are due, beginning with the configuration that was trained longest ago.
 
         `has_gpu` is as for `training_task`. The GPUs of `silent` members do not count.
         """
         decision = Decision()
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
-        available = mark_silent_as_draining(state, silent)
+        live_state = mark_silent_as_draining(state, silent)
         for game in sorted(self._settings.active_games, key=lambda game: state.learner(game).trained_at or 0.0):
-            if (wait := self.wait_reason(available, game, now, len(decision.commands))) is None:
-                decision += Decision((self.dispatch_training_job(available, game, has_gpu=has_gpu),))
+            if (wait := self.wait_reason(live_state, game, now, len(decision.commands))) is None:
+                decision += Decision((self.dispatch_training_job(live_state, game, has_gpu=has_gpu),))
             else:
                 decision += Decision(waits=(wait,))
+
         if has_gpu:
             return decision
-        had_gpu = any(speed.on_gpu for speed in self._pace.learning_speeds(state).values())
+        had_gpu = any(speed.on_gpu for speed in self._tuner.learning_speeds(state).values())
         return cancel_or_warn_gpuless_runs(state, self._settings, now, had_gpu=had_gpu) + decision
 
     def dispatch_training_job(
         self, state: ClusterState, config_key: str, size: str | None = None, *, has_gpu: bool = True
     ) -> Enqueue:
-        """The command that queues a training run now, due or not; arguments and errors as for `training_task`."""
+        """Build the command that queues a run, even if none is due. See `training_task` for arguments and errors."""
         return Enqueue(
             task=self.training_task(state, config_key, size, has_gpu=has_gpu),
             priority=TRAINING_PRIORITY,
@@ -82,30 +83,36 @@ class TrainingCoordinator:
         """
         selfplay = self._settings.selfplay
         learner = state.learner(game)
-        played = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
-        if not played or learner.current is not None or self._settings.active_games != (game,):
+        is_bootstrapped = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
+        if not is_bootstrapped or learner.current is not None or self._settings.active_games != (game,):
             return 1
+
         running = state.jobs.assigned_by_node()
-        idle = [
+        idle_cores = [
             member.cores - sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
             for member in state.members.values()
         ]
-        return min(max([1, *idle]), THREADS_MAX)
+        return min(max([1, *idle_cores]), THREADS_MAX)
 
     def training_task(
         self, state: ClusterState, game: str, grown: str | None = None, *, has_gpu: bool = True
     ) -> TrainingTask:
-        """The task of the next run, in which the net grows to a size if one is given.
+        """Plan the next training run of a configuration.
 
-        PreconditionError when the samples do not allow a run; InvalidArgumentError, which lists the possible sizes,
-        when the net cannot grow to that size. `has_gpu` is False when none of the members' GPUs is usable.
+        `grown` is a size that the net should grow to. `has_gpu` is False when none of the members' GPUs is usable.
+
+        Raises PreconditionError if the samples do not allow a run, and InvalidArgumentError, which lists the possible
+        sizes, if the net cannot grow to `grown`.
         """
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         training = self._settings.training
         learner = state.learner(game)
         parent = learner.nets.get(learner.player or "")
-        sizes = growth.NetSizes(grown or (growth.FIRST_SIZE if training.size == "auto" else training.size))
+
+        # Choose the size of the net and the length of the run.
         if parent is None:
+            first_size = growth.FIRST_SIZE if training.size == "auto" else training.size
+            sizes = growth.NetSizes(grown or first_size)
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
@@ -113,24 +120,27 @@ class TrainingCoordinator:
             else:
                 sizes = growth.NetSizes(growth.validate_larger_size(game, parent, grown))
             cost = growth.relative_step_cost(game, parent, *sizes)
-            run = self._pace.choose_run_size(state, game, cost, has_gpu=has_gpu)
+            run = self._tuner.choose_run_size(state, game, cost, has_gpu=has_gpu)
         growth.require_known_size(state, sizes.size)
+
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gauntlet_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
+
+        # Record the device that the length assumes, so that a run sized for a GPU is kept off CPUs (gpu_runs.py).
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
     def _choose_net_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> growth.NetSizes:
-        """As `choose_net_sizes`; after a failure the net stays as it is, because a larger one needs more memory."""
+        """Choose the sizes of the next run. After a failure the net does not grow, since that needs more memory."""
         if failure_streak(state, learner.game, "training").count:
             return growth.NetSizes()
         return growth.choose_net_sizes(state, learner.game, net, self._settings)
 
     def rival_task(self, state: ClusterState, job: Job) -> RivalTrainingTask | None:
-        """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
+        """Repeat a run's task for the rival net, with as many steps as one machine has time for."""
         game = job.game
         task = job.task
         rival = growth.find_rival_net_to_train(state, game, self._settings)
@@ -138,19 +148,19 @@ class TrainingCoordinator:
         if rival is None or not isinstance(task, TrainingTask):
             return None
         cost = growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
-        run = self._pace.choose_run_size(state, game, cost)
-        steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
+        run = self._tuner.choose_run_size(state, game, cost)
+        steps = int(run.steps * run.batch / task.batch / self._tuner.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
         return RivalTrainingTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
-        """The training of a small net from scratch, on the newest games; PreconditionError when there are too few."""
+        """Plan the training of a small net from scratch. Raise PreconditionError if there are too few games."""
         seed = derive_seed(f"{self._settings.seed}/distillation/{game}", state.seq)
         task = self.build_task(state.learner(game), None, size, self._first_run_size(0), seed)
         return _downgrade_for_schema(state, task)
 
     def _first_run_size(self, steps: int) -> StepsAndBatch:
-        """How much a net learns that begins with random weights; 0 steps: as many as two passes need."""
+        """Size a run that starts from random weights. With `steps` 0, it gets as many as two passes need."""
         batch = self._settings.training.batch_size
         return StepsAndBatch(steps, BATCH_MIN if batch == "auto" else batch)
 
@@ -164,7 +174,10 @@ class TrainingCoordinator:
         *,
         warmup: bool = True,
     ) -> TrainingTask:
-        """A training run from a parent, which may grow to a size, or of a new net."""
+        """Build the task that continues from `parent`, or trains a new net if that is None.
+
+        `size` None keeps the parent's size. `warmup` lowers the learning rate of imported nets while games are few.
+        """
         training = self._settings.training
         total = learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
@@ -176,9 +189,11 @@ class TrainingCoordinator:
             passes=training.passes,
             wanted=run.steps,
         )
-        rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
+
+        learning_rate = training.learning_rate * (1.0 if parent is None else LATER_RATE)
         if warmup and parent is not None:
-            rate *= imported_net_lr_factor(learner, parent)
+            learning_rate *= imported_net_lr_factor(learner, parent)
+
         return TrainingTask(
             game=learner.game,
             parent=None if parent is None else parent.sha256,
@@ -192,11 +207,11 @@ class TrainingCoordinator:
             save_every=training.save_every,
             net_version=training.net_version,
             precision=training.precision,
-            **training.hyperparameters | {"learning_rate": rate},
+            **training.hyperparameters | {"learning_rate": learning_rate},
         )
 
     def data_shortage_reason(self, state: ClusterState, game: str, now: float) -> str | None:
-        """Why the samples do not allow the next run: too few, or too old; None when they do."""
+        """Return why the samples are too few or too old for the next run, or None if they suffice."""
         hours = self._settings.training.max_age_hours
         newest = state.learner(game).total_data.newest_at
         if hours and newest and now - newest > 3600 * hours:
@@ -211,24 +226,25 @@ class TrainingCoordinator:
         return None
 
     def wait_reason(self, state: ClusterState, game: str, now: float, others: int = 0) -> Condition | None:
-        """Why no training can be queued now; None when one can. `others` are runs that are about to be queued."""
+        """Return why no run can be queued now, or None if one can. `others` counts runs about to be queued."""
         if game in self._settings.paused_games:
             return wait_condition(game, "training", f"{game} is paused")
         reason = self._busy_reason(state, game, others)
         failures_max = self._settings.safety.max_consecutive_failures
-        if reason is None and (pause := backoff_condition(state, game, "training", now, failures_max)) is not None:
-            return pause
-        reason = reason or self._not_due_reason(state, game, now)
+        if reason is None:
+            if (pause := backoff_condition(state, game, "training", now, failures_max)) is not None:
+                return pause
+            reason = self._not_due_reason(state, game, now)
         return None if reason is None else wait_condition(game, "training", reason)
 
     def _busy_reason(self, state: ClusterState, game: str, others: int) -> str | None:
         running = [job for job in state.jobs.active.values() if job.kind == "training"]
-        own = next((job for job in running if job.game == game), None)
-        if own is not None:
-            return f"{own.id} is queued" if own.status is JobStatus.QUEUED else "a training run is in progress"
+        own_run = next((job for job in running if job.game == game), None)
+        if own_run is not None:
+            return f"{own_run.id} is queued" if own_run.status is JobStatus.QUEUED else "a training run is in progress"
         count = len(running) + others
-        full = count > 0 and count >= concurrent_runs_max(state, self._settings)
-        return f"{count} training runs of other games are in progress" if full else None
+        is_full = count > 0 and count >= concurrent_runs_max(state, self._settings)
+        return f"{count} training runs of other games are in progress" if is_full else None
 
     def _not_due_reason(self, state: ClusterState, game: str, now: float) -> str | None:
         learner = state.learner(game)
@@ -237,7 +253,7 @@ class TrainingCoordinator:
         needed, new_games = self.games_needed_and_new(learner)
         if new_games < needed:
             return f"{new_games} of {needed} new games"
-        if (left_s := self._pace.next_run_at(state, game) - now) > 0:
+        if (left_s := self._tuner.next_run_at(state, game) - now) > 0:
             return f"the next run can start in {left_s:.0f} s"
         return self.data_shortage_reason(state, game, now)
 
@@ -248,15 +264,16 @@ class TrainingCoordinator:
 
     def games_needed_and_new(self, learner: Learner) -> tuple[int, int]:
         """How many games the next run needs, and how many have come since the last one."""
-        first = learner.current is None  # not by `nets`: a person may have added one
-        bootstrap = self._settings.selfplay.bootstrap == "heuristic" and first
-        needed = self._settings.selfplay.bootstrap_games if bootstrap else 0
-        needed = max(needed, self._settings.training.trigger_threshold_games if not bootstrap else 1)
+        is_first_run = learner.current is None  # `nets` may already hold a net that a person has added
+        if is_first_run and self._settings.selfplay.bootstrap == "heuristic":
+            needed = max(1, self._settings.selfplay.bootstrap_games)
+        else:
+            needed = self._settings.training.trigger_threshold_games
         return needed, learner.untrained_data.games
 
 
 def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
-    """Until a cluster is finalized, its members may run a release that reads only nets of version 1."""
+    """Use net version 1 until the cluster is finalized, because its members may be unable to read a later one."""
     return task if state.schema_version >= 2 else task.model_copy(update={"net_version": 1})
 
 

@@ -1,1 +1,29 @@
-"""Decides what fills the queue, which node gets each job, and when it is taken back. Open first: job_dispatcher.py."""
+"""Decides what fills the queue, which node gets each job, and when it is taken back. Open first: job_dispatcher.py.
+
+    queued --Assign--> leased --MarkJobStarted--> running --> succeeded, failed, cancelled or lost
+       ^                  |                          |
+       +------------------+--------------------------+  retried, requeued, or the node's lease has expired
+
+1. Queue. ../learning queues runs, gauntlets, ratings and canaries. gauntlet_splitter.py adds parts of gauntlets,
+   training_groups.py helpers of runs, and trial_scheduler.py trials of experiments. queue_populator.py fills the
+   remaining cores with selfplay of the configurations that selfplay_scheduler.py chooses.
+2. Order. job_dispatcher.py takes the queued jobs by priority, which for most kinds rises while they wait.
+3. Filter and rank. node_selector.py rules out nodes that are unfit or not trusted with the job, and scores the rest.
+4. Fit. The job goes to the best node that has the capacity (free_capacity.py) for its needs (job_resources.py),
+   preempting selfplay if necessary. A job that fits nowhere stays queued, with a reason for each node.
+5. Take back. job_reaper.py requeues the jobs of silent nodes, and jobs that do not start.
+
+No plan is kept between passes. Each pass starts from the replicated state, which refuses commands that come too late.
+
+Terms:
+    lease      a node's hold on its jobs, which lasts while the node is in contact
+    fence      the number of a job's latest assignment; reports that carry another one are refused
+    unfit      a node that gets no jobs at present, for example because it is silent or short of disk
+    draining   a node that gets no new jobs because it was told to wind down
+    GPU slot   one process's share of a GPU; the leader counts slots, and the node chooses the device
+    preempt    to cancel a selfplay job for other work; its finished games still count
+    pinned     a job that a user has requested on one particular node
+    team       a selfplay job with one process on each of several cores
+    part       a job that plays a chunk of another node's gauntlet in advance
+    child job  optional work that belongs to a training run, such as a helper that shares its steps
+"""

@@ -20,16 +20,18 @@ from ringrift_core.config.schema import Settings
 
 CHILD_PRIORITY = 60  # above selfplay, below all jobs that the loop waits for
 EXCLUDED_S = 600.0  # a node whose helper job failed gets no other for this long
-RANKED_LAST_S = 3600.0  # and is the last choice for this long
+RANKED_LAST_S = 3600.0  # a node whose helper job failed is the last choice for this long
 FAILURES = frozenset({JobStatus.FAILED, JobStatus.LOST})
 
 
 def decide_rival_training(
     settings: Settings, coordinator: TrainingCoordinator, state: ClusterState, now: float
 ) -> Decision:
-    """At most one rival for each run of the loop, so that the larger net never sees a sample more often."""
+    """Queue at most one rival for each run, so that the larger net never sees a sample more often."""
     decision = Decision()
-    for job in state.jobs.active.values() if state.halt is None else ():
+    if state.halt is not None:
+        return decision
+    for job in state.jobs.active.values():
         if job.task.kind == "rival":
             wanted = find_rival_net_to_train(state, job.game, settings)
             if wanted != RivalNet(job.task.node, job.task.training.size or ""):
@@ -53,37 +55,41 @@ def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job
 
 
 def rank_nodes_for_child_job(state: ClusterState, settings: Settings, job: Job, now: float) -> Mapping[str, str]:
-    """All members, the best first, each with the reason why it may not run a child job; "" if it may."""
+    """Map all members, the best first, to the reason why they may not run a child job, or to "" if they may."""
     if isinstance(job.task, RivalTrainingTask):
         holder = job.task.node
         return {node: "" if node == holder else f"the larger net is on {holder}" for node in state.members}
+
     failed_at: dict[str, float] = {}
-    for past in state.jobs.recent_jobs(now - RANKED_LAST_S):
-        if past.kind == "helper" and past.status in FAILURES and past.node is not None:
-            failed_at.setdefault(past.node, past.ended_at or 0.0)
+    for past_job in state.jobs.recent_jobs(now - RANKED_LAST_S):
+        if past_job.kind == "helper" and past_job.status in FAILURES and past_job.node is not None:
+            failed_at.setdefault(past_job.node, past_job.ended_at or 0.0)
+
     assert isinstance(job.task, TrainingHelperTask)
     candidates = _helper_candidates(state, settings, job, job.task)
     reasons = {node: candidates[node] for node in sorted(candidates, key=lambda node: node in failed_at)}
     for node, ended_at in failed_at.items():
         if now < ended_at + EXCLUDED_S and reasons.get(node) == "":
             reasons[node] = "a helper job failed there recently"
-    if (rival := find_rival_net_to_train(state, job.game, settings)) is not None and not reasons[rival.node]:
+    rival = find_rival_net_to_train(state, job.game, settings)
+    if rival is not None and not reasons[rival.node]:
         reasons[rival.node] = "is reserved for training the larger net"
     return reasons
 
 
 def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: TrainingHelperTask) -> dict[str, str]:
-    """As `rank_nodes_for_child_job`, by the rules of the helper's engine alone."""
+    """Rank the members for a helper by the rules of its engine, in the format of `rank_nodes_for_child_job`."""
     if task.engine == "diloco":
         reasons = dict.fromkeys(rank_helper_nodes(state, settings, job), "")
         return reasons | {node: "has no GPU for training" for node in state.members if node not in reasons}
-    network = DdpGroupPlanner(state, settings)
+
+    planner = DdpGroupPlanner(state, settings)
     host = state.members[state.jobs.active[task.run].node or ""]
-    reasons = network.ineligible_reasons(host, task.training.batch, job.cores)
+    reasons = planner.ineligible_reasons(host, task.training.batch, job.cores)
     # The order is stable, so that helpers can reuse their shards
     inside = sorted(reasons, key=lambda node: derive_seed(f"{job.game}/{node}", 0))
     inside.sort(key=lambda node: state.members[node].gpu_model != host.gpu_model)
     outside = {
-        node: network.outside_network_reason(member) or "is not available" for node, member in state.members.items()
+        node: planner.outside_network_reason(member) or "is not available" for node, member in state.members.items()
     }
     return dict.fromkeys(inside, "") | outside | reasons

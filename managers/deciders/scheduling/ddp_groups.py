@@ -19,9 +19,9 @@ from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 
-DDP_SHARE_S = 60.0  # of work for each machine; helpers must fetch the window, and the run restarts to admit them
-SAMPLES_PER_CPU_RANK = 64  # of a batch; with fewer, exchanging gradients takes too much of a step
-SLOW_PAUSE_S = 3 * 3600.0  # a slow group costs about one run, so retrying wastes a few percent
+DDP_SHARE_S = 60.0  # work that justifies one more machine; helpers must fetch the window, and the run restarts for them
+SAMPLES_PER_CPU_RANK = 64  # smallest part of a batch for a CPU rank; with less, exchanging gradients dominates a step
+SLOW_PAUSE_S = 3 * 3600.0  # pause after a slow group; it costs about one run, so retrying wastes a few percent
 
 
 class GroupSize(NamedTuple):
@@ -32,7 +32,7 @@ class GroupSize(NamedTuple):
 
 
 class DdpGroupPlanner:
-    """The machines in `training.trusted_network` in one state. A *host* is the machine of a run, with rank 0."""
+    """Plans groups among the machines in `training.trusted_network`. A *host* is a run's machine, with rank 0."""
 
     def __init__(self, state: ClusterState, settings: Settings) -> None:
         self._state = state
@@ -73,20 +73,21 @@ class DdpGroupPlanner:
         return reasons
 
     def group_size(self, host: Member, batch: int, cores: int = 1, alone_s: float = inf) -> GroupSize:
-        """The group for a run that would take its host `alone_s`."""
+        """Choose the size of the group for a run that its host alone would finish in `alone_s` seconds."""
         if host.node not in self.members:
             return GroupSize(1, f"{host.node} {self.outside_network_reason(host) or 'is draining'}")
-        most = ceil(min(MACHINES_MAX, alone_s / DDP_SHARE_S)) if self._is_auto else MACHINES_MAX
-        if most <= 1:
+        machines_max = ceil(min(MACHINES_MAX, alone_s / DDP_SHARE_S)) if self._is_auto else MACHINES_MAX
+        if machines_max <= 1:
             return GroupSize(1, f"the run takes at most {DDP_SHARE_S:.0f} s")
+
         key = (host.gpus, host.gpu_model, min(cores, host.cores), batch)
         if key not in self._sizes:
             by_batch = self._size_limit_by_batch(host, batch)
             self._sizes[key] = min(by_batch, self._size_limit_by_peers(host, batch, cores))
-        return min(self._sizes[key], GroupSize(most))
+        return min(self._sizes[key], GroupSize(machines_max))
 
     def usable_rank_count(self, host: Member, batch: int, cores: int = 1) -> int:
-        """How many GPUs, or machines without one, a long run on any member can use."""
+        """Count the ranks that a long run on `host` can use: one per GPU, or one per machine without GPUs."""
         return self.group_size(host, batch, cores).machines * max(1, gpus_used_for_batch(host, batch))
 
     def machines_max(self, batch: int) -> int:
@@ -99,7 +100,7 @@ class DdpGroupPlanner:
 
     @cached_property
     def _possible_hosts(self) -> list[Member]:
-        """Runs go to GPUs if the cluster has any."""
+        """The members that could host a run. If the cluster has GPUs, only those with a GPU can."""
         has_gpus = bool(self.members) and any(member.gpus for member in self._state.members.values())
         return [member for member in self.members.values() if member.gpus or not has_gpus]
 
@@ -113,7 +114,9 @@ class DdpGroupPlanner:
         return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_gpu_models else ""
 
     def _size_limit_by_batch(self, host: Member, batch: int) -> GroupSize:
-        per_rank = 1 if not self._is_auto else SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
+        per_rank = 1
+        if self._is_auto:
+            per_rank = SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
         per_machine = per_rank * max(1, gpus_used_for_batch(host, batch))
         if batch < 2 * per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
@@ -135,5 +138,5 @@ class DdpGroupPlanner:
 
 def gpus_used_for_batch(member: Member, batch: int) -> int:
     """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
-    most = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
-    return next((count for count in range(most, 0, -1) if batch % count == 0), 0)
+    gpus_max = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
+    return next((count for count in range(gpus_max, 0, -1) if batch % count == 0), 0)

@@ -15,7 +15,8 @@ from managers.state.records.members import Member
 from managers.state.records.tasks import is_child_task
 
 GAUNTLET_KINDS = frozenset({"gauntlet", "part", "rating"})
-ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node
+# Trials count as selfplay here, so that an experiment leaves runs and gauntlets their part of a node.
+ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})
 NOT_STARTED = 1e12  # unix seconds: later than any job has begun
 
 
@@ -39,9 +40,9 @@ class ReportedCapacity:
     """The part of a node's latest heartbeat that decides which jobs it gets."""
 
     memory_free_bytes: int
-    gpus: int  # that work and that jobs may use
-    jobs: frozenset[str]  # that ran then: `memory_free_bytes` is what they left
-    on_gpu: frozenset[str]  # those of them that were granted a GPU
+    gpus: int  # number of working GPUs that jobs may use
+    jobs: frozenset[str]  # the jobs that were running, whose memory is already deducted from `memory_free_bytes`
+    on_gpu: frozenset[str]  # the jobs that were granted a GPU
 
 
 @dataclass(slots=True)
@@ -55,15 +56,15 @@ class FreeCapacity:
     member: Member
     free_cores: int
     other_cores: int  # cores of jobs other than selfplay and trials
-    gauntlet_cores: int  # those of them that gauntlets have: a training run does not wait for these
+    gauntlet_cores: int  # the part of `other_cores` that gauntlets have; a training run does not wait for it
     other_cores_max: int  # limit of `other_cores`: the rest is kept for selfplay
-    slots: int  # of GPUs, taken or not
+    slots: int  # all GPU slots, taken or not
     on_gpu: dict[str, Job]  # the jobs that have a slot for each of their processes, by name
-    memory_bytes: float  # for further jobs
-    selfplay: list[Job]  # may be preempted, the last one first
-    memory_max_bytes: float  # for jobs, when none runs
+    memory_bytes: float  # memory that is left for further jobs
+    selfplay: list[Job]  # preemptible jobs; the last one is cancelled first
+    memory_max_bytes: float  # memory that would be free if no job ran
     is_training: bool  # it has a training, helper or rival job
-    trials: int = 0  # of experiments
+    trials: int = 0  # number of experiment trials on the node
     assigned_cores: int = 0  # cores that this decision has assigned
     reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
 
@@ -93,7 +94,7 @@ class FreeCapacity:
             memory_bytes=free_bytes,
             selfplay=sorted(
                 (job for job in running if is_preemptible(job)),
-                key=lambda it: (it.id not in on_gpu, -it.cores, start_time_key(it)),
+                key=lambda job: (job.id not in on_gpu, -job.cores, start_time_key(job)),
             ),
             memory_max_bytes=free_bytes + sum(job_memory_bytes(job, gpus=slots > 0) for job in running),
             is_training=any(job.process_kind == "training" for job in running),
@@ -115,22 +116,25 @@ class FreeCapacity:
     def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
         cores = self.job_cores(job)
-        free = self.free_cores
-        free_bytes = self.memory_bytes
         if process_count(job) > self.member.cores:  # a team is made for a larger machine
             return TOO_FEW_CORES
         if reason := self._optional_job_wait_reason(job):
             return reason
+
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
-            others = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
-            if job.kind != "trial" and others > 0 and others + cores > self.other_cores_max:
+            other_cores = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
+            if job.kind != "trial" and other_cores > 0 and other_cores + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
+
+        # What selfplay holds counts as free for a job that may preempt it.
+        free_cores = self.free_cores
+        free_bytes = self.memory_bytes
         if not is_preemptible(job):
-            free += sum(it.cores for it in self.selfplay)
-            free_bytes += sum(self.job_memory_needed(it) for it in self.selfplay)
-        if free < cores:
+            free_cores += sum(victim.cores for victim in self.selfplay)
+            free_bytes += sum(map(self.job_memory_needed, self.selfplay))
+        if free_cores < cores:
             return TOO_FEW_CORES
         return TOO_LITTLE_MEMORY if free_bytes < self.job_memory_needed(job) else None
 
@@ -147,10 +151,10 @@ class FreeCapacity:
         """Why a job cannot begin here, as a message for people; "" when it can."""
         condition = self.unschedulable_reason(job)
         if condition is TOO_LITTLE_MEMORY:
-            preemptible = 0 if is_preemptible(job) else sum(self.job_memory_needed(it) for it in self.selfplay)
-            left = max(0.0, self.memory_bytes + preemptible) / GB
-            needed = self.job_memory_needed(job) / GB
-            return f"has {left:.2f} GB of memory left for jobs; the job needs {needed:.2f} GB"
+            preemptible_bytes = 0 if is_preemptible(job) else sum(map(self.job_memory_needed, self.selfplay))
+            left_gb = max(0.0, self.memory_bytes + preemptible_bytes) / GB
+            needed_gb = self.job_memory_needed(job) / GB
+            return f"has {left_gb:.2f} GB of memory left for jobs; the job needs {needed_gb:.2f} GB"
         if condition is TOO_FEW_CORES:
             free = max(0, self.free_cores)
             return f"{free} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
@@ -159,9 +163,10 @@ class FreeCapacity:
     def uses_gpu_slots_well(self, job: Job) -> bool:
         """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""
         if not uses_gpu(job.task):
-            return self.free_cores - self.job_cores(job) >= self.slots - sum(map(process_count, self.on_gpu.values()))
-        counted = [it for it in self.on_gpu.values() if job.kind == "selfplay" or it.kind != "selfplay"]
-        return sum(map(process_count, counted)) < self.slots
+            free_slots = self.slots - sum(map(process_count, self.on_gpu.values()))
+            return self.free_cores - self.job_cores(job) >= free_slots
+        competitors = [other for other in self.on_gpu.values() if job.kind == "selfplay" or other.kind != "selfplay"]
+        return sum(map(process_count, competitors)) < self.slots
 
     @property
     def has_gpu_without_training(self) -> bool:
@@ -172,23 +177,31 @@ class FreeCapacity:
     def reserve_and_assign(self, job: Job) -> list[CommandPayload]:
         """Reserve capacity for a job, and return its commands: selfplay jobs to cancel, then the assignment."""
         cores = self.job_cores(job)
-        needed = self.job_memory_needed(job)
+        needed_bytes = self.job_memory_needed(job)
+
+        # Preempt selfplay until the job fits.
         commands = list[CommandPayload]()
         is_pinned_selfplay = job.kind == "selfplay" and job.pinned_node is not None
         if is_pinned_selfplay and uses_gpu(job.task) and not self.uses_gpu_slots_well(job):
             holders = [other for other in self.selfplay if other.id in self.on_gpu]
-            commands += [self._preempt_selfplay(holders[-1], job)] if holders else []
-        while self.free_cores < cores or self.memory_bytes < needed:
+            if holders:
+                commands.append(self._preempt_selfplay(holders[-1], job))
+        while self.free_cores < cores or self.memory_bytes < needed_bytes:
             commands.append(self._preempt_selfplay(self.selfplay[-1], job))
+
+        # Book the job, so that later jobs of this decision see what is left.
         if uses_gpu(job.task) and self.uses_gpu_slots_well(job):
             self.on_gpu[job.id] = job
         self.free_cores -= cores
-        self.memory_bytes -= needed
+        self.memory_bytes -= needed_bytes
         self.assigned_cores += cores
         self.is_training |= job.process_kind == "training"
-        self.other_cores += cores if job.kind not in ON_SELFPLAY_CORES else 0
-        self.trials += job.kind == "trial"
-        self.gauntlet_cores += cores if job.kind in GAUNTLET_KINDS else 0
+        if job.kind not in ON_SELFPLAY_CORES:
+            self.other_cores += cores
+        if job.kind in GAUNTLET_KINDS:
+            self.gauntlet_cores += cores
+        if job.kind == "trial":
+            self.trials += 1
         return [*commands, Assign(job=job.id, node=self.member.node, session=self.member.session)]
 
     def _preempt_selfplay(self, victim: Job, job: Job) -> Cancel:
@@ -211,12 +224,12 @@ def start_time_key(job: Job) -> float:
 
 def jobs_on_gpu(running: Iterable[Job], slots: int, machine: ReportedCapacity | None) -> list[Job]:
     """The jobs that have a GPU slot by the node's latest heartbeat, and newer ones that will get the slots left."""
-    computing = sorted((job for job in running if uses_gpu(job.task)), key=start_time_key)
+    gpu_jobs = sorted((job for job in running if uses_gpu(job.task)), key=start_time_key)
     if machine is None:
-        return computing[:slots]
-    new = [job for job in computing if job.id not in machine.jobs]
-    old = [job for job in computing if job.id in machine.on_gpu]
-    return [*old, *new[: max(0, slots - len(old))]]
+        return gpu_jobs[:slots]
+    unreported_jobs = [job for job in gpu_jobs if job.id not in machine.jobs]
+    slot_holders = [job for job in gpu_jobs if job.id in machine.on_gpu]
+    return [*slot_holders, *unreported_jobs[: max(0, slots - len(slot_holders))]]
 
 
 def free_memory_bytes(
@@ -227,10 +240,10 @@ def free_memory_bytes(
     The lower of two figures: the node's memory minus the needs of all its jobs, and the free memory in its latest
     heartbeat minus the needs of the jobs that it did not run yet at that time.
     """
-    left = math.inf
+    left_bytes = math.inf
     if member.memory_bytes:
-        left = member.memory_bytes - sum(job_memory_bytes(job, gpus=gpus) for job in running)
+        left_bytes = member.memory_bytes - sum(job_memory_bytes(job, gpus=gpus) for job in running)
     if machine is not None:
-        new = (job_memory_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
-        left = min(left, machine.memory_free_bytes - sum(new))
-    return left
+        unreported_bytes = (job_memory_bytes(job, gpus=gpus) for job in running if job.id not in machine.jobs)
+        left_bytes = min(left_bytes, machine.memory_free_bytes - sum(unreported_bytes))
+    return left_bytes

@@ -17,7 +17,7 @@ PENDING_MAX = 16  # chunks that a gauntlet reports as yet to play
 class PendingChunk(StateRecord):
     """The blocks from `first` to before `last` in one matchup (`row`) of a gauntlet: its games against one opponent."""
 
-    row: Annotated[int, Field(ge=0, le=100)]  # this and the next two as a `GauntletPartTask` allows
+    row: Annotated[int, Field(ge=0, le=100)]  # all three fields have the bounds of `GauntletPartTask`
     first: Annotated[int, Field(ge=0, lt=1 << 31)]
     last: Annotated[int, Field(ge=1, lt=1 << 31)]
 
@@ -33,7 +33,7 @@ def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ..
     if not isinstance(ahead, list):
         return ()
     try:
-        return _PENDING_CHUNKS.validate_python([{"row": matchup, "first": it[0], "last": it[1]} for it in ahead])
+        return _PENDING_CHUNKS.validate_python([{"row": matchup, "first": span[0], "last": span[1]} for span in ahead])
     except (ValidationError, TypeError, LookupError):
         return ()
 
@@ -54,8 +54,8 @@ def part_chunk(part: Job) -> PendingChunk:
 
 def count_chunks_by_node(state: ClusterState, gauntlet: Job) -> Mapping[str, int]:
     """How many chunks each other node has played of a gauntlet."""
-    found: dict[str, int] = {}
+    counts: dict[str, int] = {}
     for part in find_gauntlet_part_jobs(state, gauntlet):
         if part.status is JobStatus.SUCCEEDED and part.node is not None:
-            found[part.node] = found.get(part.node, 0) + 1
-    return found
+            counts[part.node] = counts.get(part.node, 0) + 1
+    return counts

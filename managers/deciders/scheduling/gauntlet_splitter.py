@@ -32,7 +32,10 @@ class GauntletSplitter:
         self._trust = TrustPolicy.from_settings(settings)
 
     def decide(self, state: ClusterState, now: float, ahead: ChunksByGauntlet, unfit: Mapping[str, str]) -> Decision:
-        """Parts to cancel and to queue; `ahead` are chunks that gauntlets have yet to play, `unfit` nodes get none."""
+        """Queue parts of running gauntlets, and cancel those that are no longer needed.
+
+        `ahead` has the chunks that each gauntlet has yet to play. Nodes in `unfit` get no parts.
+        """
         if state.halt is not None:
             return Decision()
         commands: list[CommandPayload] = list(_cancel_orphaned_parts(state))
@@ -54,33 +57,38 @@ class GauntletSplitter:
         now: float,
     ) -> Decision:
         parts = find_gauntlet_part_jobs(state, job)
-        useless = tuple(_cancel_unneeded_parts(job, parts, ahead))
-        gone = {payload.job for payload in useless}
+        cancellations = tuple(_cancel_unneeded_parts(job, parts, ahead))
+        cancelled_ids = {payload.job for payload in cancellations}
         parts_max = self._parts_max(state, job, unfit)
         if not ahead or not parts_max:
-            return Decision(useless)
+            return Decision(cancellations)
         pause = backoff_condition(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
-            return Decision(useless, (pause,))
-        active = sum(part.id in state.jobs.active and part.id not in gone for part in parts)
-        tried = {part_chunk(part) for part in parts}
-        new = [chunk for chunk in ahead if chunk not in tried][: max(0, parts_max - active)]
-        tasks = (GauntletPartTask(gauntlet=job.id, of=task, row=it.row, first=it.first, last=it.last) for it in new)
-        return Decision((*useless, *(Enqueue(task=it, priority=job.priority, attempts_max=1) for it in tasks)))
+            return Decision(cancellations, (pause,))
+
+        active_count = sum(part.id in state.jobs.active and part.id not in cancelled_ids for part in parts)
+        tried_chunks = {part_chunk(part) for part in parts}
+        new_chunks = [chunk for chunk in ahead if chunk not in tried_chunks][: max(0, parts_max - active_count)]
+        tasks = (
+            GauntletPartTask(gauntlet=job.id, of=task, row=chunk.row, first=chunk.first, last=chunk.last)
+            for chunk in new_chunks
+        )
+        enqueues = (Enqueue(task=part_task, priority=job.priority, attempts_max=1) for part_task in tasks)
+        return Decision((*cancellations, *enqueues))
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
         running = state.jobs.assigned_by_node()
         too_old = find_too_old_nodes(job.task, self._node_schemas())
         helpers = (
-            it
-            for it in state.members.values()
-            if it.node != job.node
-            and it.node not in unfit
-            and it.node not in too_old
-            and not self._trust.refusal_reason(it.origin, "part")
-            and not _is_rental_on_other_games(it, job.game, running.get(it.node, ()))
-            and self._has_spare_core(it, running.get(it.node, ()))
+            member
+            for member in state.members.values()
+            if member.node != job.node
+            and member.node not in unfit
+            and member.node not in too_old
+            and not self._trust.refusal_reason(member.origin, "part")
+            and not _is_rental_on_other_games(member, job.game, running.get(member.node, ()))
+            and self._has_spare_core(member, running.get(member.node, ()))
         )
         return min(self._settings.evaluation.split_max, sum(1 for _ in helpers))
 
@@ -91,8 +99,8 @@ class GauntletSplitter:
         """
         if member.draining or not member.cores:
             return False
-        others = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"})
-        return not others or others + 1 <= member.cores - self._scheduler.reserved_cores(member)
+        busy_cores = sum(job.cores for job in running if job.kind not in {"selfplay", "part", "trial"})
+        return not busy_cores or busy_cores + 1 <= member.cores - self._scheduler.reserved_cores(member)
 
 
 def _is_rental_on_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
@@ -104,15 +112,15 @@ def _is_rental_on_other_games(member: Member, game: str, running: Iterable[Job])
 def _cancel_orphaned_parts(state: ClusterState) -> Iterator[Cancel]:
     for job in state.jobs.active.values():
         if isinstance(job.task, GauntletPartTask):
-            whole = state.jobs.active.get(job.task.gauntlet)
-            if whole is None or whole.status not in ASSIGNED:
+            gauntlet = state.jobs.active.get(job.task.gauntlet)
+            if gauntlet is None or gauntlet.status not in ASSIGNED:
                 yield Cancel(job=job.id, reason=f"{job.task.gauntlet} has ended")
 
 
 def _cancel_unneeded_parts(
     job: Job, parts: tuple[Job, ...], ahead: tuple[PendingChunk, ...] | None
 ) -> Iterator[Cancel]:
-    """`ahead` are the chunks that the gauntlet has yet to play; None: it has not reported any."""
+    """Cancel the parts that a gauntlet cannot use. `ahead` has its pending chunks, or is None before a report."""
     for part in parts:
         if part.status in ASSIGNED and part.node == job.node:
             yield Cancel(job=part.id, reason=f"{job.node} is running this gauntlet itself")

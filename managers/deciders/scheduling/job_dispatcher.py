@@ -50,8 +50,8 @@ from ringrift_core.config.schema import Settings
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
-PINNED_WAIT_S = 600.0  # for the node of a pinned job to restart or to finish other work
-FILLERS = frozenset({"selfplay", "part"})  # use spare cores only, so that they wait for some is normal and not reported
+PINNED_WAIT_S = 600.0  # how long a pinned job waits for its node to restart or to finish other work
+FILLERS = frozenset({"selfplay", "part"})  # these kinds use only spare cores, so their waiting is not reported
 NODES_MAX = 5  # nodes that a reason names
 HAS_CAPACITY = "has capacity; the job will start within a second"
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
@@ -81,7 +81,7 @@ class Dispatcher:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
-        """Assignments, and cancellations of the selfplay jobs that they preempt.
+        """Assign queued jobs to nodes, and cancel the selfplay jobs that they preempt.
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
@@ -91,8 +91,10 @@ class Dispatcher:
         if state.halt is not None:
             return Decision()
         commands: list[CommandPayload] = [*_evict_draining(state), *self._requeue_cpu_runs_for_gpu(state, now, unfit)]
-        if not (queued := _ready_jobs(state, now)):
+        queued = _ready_jobs(state, now)
+        if not queued:
             return Decision(tuple(commands), tuple(_retry_wait_conditions(state, now)))
+
         placer = self._build_placer(state, now, unfit, machines)
         for job in queued:
             commands += placer.place(job, now)
@@ -106,9 +108,12 @@ class Dispatcher:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> dict[str, str]:
-        """Why each node does not take a queued job after the jobs before it are placed; "" where it fits."""
+        """Map each node to the reason why it does not take a queued job, or to "" if the job fits.
+
+        The jobs that are ahead in the queue are placed first.
+        """
         placer = self._build_placer(state, now, unfit, machines)
-        for earlier in takewhile(lambda it: it.id != job.id, _ready_jobs(state, now)):
+        for earlier in takewhile(lambda other: other.id != job.id, _ready_jobs(state, now)):
             placer.place(earlier, now)
         return placer.unschedulable_reasons(job, now)
 
@@ -119,11 +124,14 @@ class Dispatcher:
         for job in state.jobs.active.values():
             if job.kind != "training" or job.pinned_node or job.started_at is None or now - job.started_at <= RUN_S:
                 continue
-            if (trainer := state.members.get(job.node or "")) is None or trainer.gpus:
+            trainer = state.members.get(job.node or "")
+            if trainer is None or trainer.gpus:
                 continue
-            free = (state.members[node] for node in rank_helper_nodes(state, self._settings, job) if node not in unfit)
-            joined = [member.joined_at for member in free if member.gpus and member.is_rented]
-            if joined and min(joined) > job.started_at:
+            candidates = (
+                state.members[node] for node in rank_helper_nodes(state, self._settings, job) if node not in unfit
+            )
+            join_times = [member.joined_at for member in candidates if member.gpus and member.is_rented]
+            if join_times and min(join_times) > job.started_at:
                 yield RequeueJob(job=job.id, fence=job.fence, reason="moving to a rented GPU")
 
     def _build_placer(
@@ -151,24 +159,32 @@ class Dispatcher:
 
 @dataclass(slots=True)
 class SelfplayNodeFillOrder:
-    """Nodes in the order in which selfplay jobs with equal needs fill them: first those that suit them, then all."""
+    """The order in which selfplay jobs with equal needs fill the nodes.
+
+    Each node appears twice. In the first round it must *suit* the job (`FreeCapacity.uses_gpu_slots_well`). In the
+    second round any free capacity will do.
+    """
 
     steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
-    full: set[str] = field(default_factory=set)  # nodes without which no other one has capacity
+    full: set[str] = field(default_factory=set)  # barred nodes for which no alternative is left
 
     def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
         """The first node that a job fits, except the `barred` one; full nodes are dropped permanently."""
         while self.steps and not _can_accept(*self.steps[0], job):
             self.steps.popleft()
-        if barred is None or not self.steps or self.steps[0][0].member.node != barred:
-            return self.steps[0][0] if self.steps else None
+        if not self.steps:
+            return None
+        first, _ = self.steps[0]
+        if first.member.node != barred:
+            return first
+
         if barred in self.full:
             return None
         others = (free for free, suited in self.steps if free.member.node != barred and _can_accept(free, suited, job))
-        found = next(others, None)
-        if found is None:
+        alternative = next(others, None)
+        if alternative is None:
             self.full.add(barred)
-        return found
+        return alternative
 
 
 class JobPlacer:
@@ -191,57 +207,72 @@ class JobPlacer:
         self._selector = selector
         self._free = capacities
         self._assigned = assigned
+
+        # Caches that save a search for each of many similar jobs.
         self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
         self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
-        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}  # the same, and by cores
+        # Keyed like `_ranked`, plus the job's cores.
+        self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}
         # by game and kind: the first job that fit nowhere, and its unschedulable reasons
         self._waiting: dict[tuple[str, str], tuple[Job, Mapping[str, str]]] = {}
+        # The two nodes with the most memory, so that one remains if the other is barred.
         self._largest = sorted((capacity.memory_max_bytes, node) for node, capacity in capacities.items())[-2:]
 
     def place(self, job: Job, now: float) -> list[CommandPayload]:
-        """Commands that give a job to the best node that it fits.
+        """Return the commands that assign a job to the best node that it fits.
 
         A job that finds none and has waited for more than AGEING_S reserves every node that may have it and has enough
         memory for it.
         """
         if job.pinned_node is not None:
             return self._place_pinned(job, job.pinned_node, now)
-        exhausted = self._last_oom_node(job, now)
+
+        oom_node = self._last_oom_node(job, now)
         if job.kind == "selfplay":
-            capacity = self._selfplay_node_order(job).first_fit(job, exhausted)
+            capacity = self._selfplay_node_order(job).first_fit(job, oom_node)
         elif job.kind == "trial":
-            capacity = self._place_trial(job, exhausted)
+            capacity = self._place_trial(job, oom_node)
         elif is_child_task(job.task):
             capacity = self._place_child(job, now)
         else:
-            capacity = self._choose_node(job, exhausted, now)
+            capacity = self._choose_node(job, oom_node, now)
         if capacity is not None:
             return capacity.reserve_and_assign(job)
+
         if (job.game, job.kind) not in self._waiting:
-            self._waiting[job.game, job.kind] = job, {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
+            reasons = {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
+            self._waiting[job.game, job.kind] = (job, reasons)
         if job.kind not in {"selfplay", "part", "canary", "trial", *CHILD_KINDS} and now - job.queued_at > AGEING_S:
-            refused = set(self._selector.refusals(job))
-            refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
-            for node, it in self._free.items():
-                it.reserved = it.reserved or (node not in refused and it.memory_max_bytes >= it.job_memory_needed(job))
+            self._reserve_nodes(job, now)
+
         return []
 
+    def _reserve_nodes(self, job: Job, now: float) -> None:
+        """Keep later jobs off the nodes that could run this one, so that it does not starve."""
+        refused = set(self._selector.refusals(job))
+        refused.update(node for node in self._gpuless_nodes(job, now) if not self._free[node].slots)
+        for node, capacity in self._free.items():
+            if node not in refused and capacity.memory_max_bytes >= capacity.job_memory_needed(job):
+                capacity.reserved = True
+
     def wait_conditions(self) -> Iterator[Condition]:
-        """Why jobs fit nowhere: the reason of the first one of each game and kind."""
+        """Explain why jobs fit nowhere, with one condition for the first such job of each game and kind."""
         for (game, kind), (job, reasons) in self._waiting.items():
             if kind in CHILD_KINDS:  # optional, so a lack of memory needs nobody to act
                 yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
                 continue
-            most, node = self._largest[-1] if self._largest else (math.inf, "")
+
+            # Someone has to act if no node has enough memory, or if cores are idle for lack of it.
+            largest_bytes, node = self._largest[-1] if self._largest else (math.inf, "")
             needed = self._free[node].job_memory_needed(job) if node else 0
             with_cores = (free for free in self._free.values() if free.free_cores > 0)
-            short = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
-            if most < needed:
+            short_of_memory = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
+            if largest_bytes < needed:
                 reason = (
-                    f"{node} has the most memory for jobs ({most / GB:.2f} GB): free some there, or start a node "
-                    "with more"
+                    f"{node} has the most memory for jobs ({largest_bytes / GB:.2f} GB): free some there, "
+                    "or start a node with more"
                 )
-            elif capacity := next(short, None):
+            elif capacity := next(short_of_memory, None):
                 left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
                 needed = capacity.job_memory_needed(job)
                 reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
@@ -253,28 +284,34 @@ class JobPlacer:
             yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
-        """Why each node does not take a job; "" where it fits."""
+        """Map each node to the reason why it does not take a job, or to "" if the job fits."""
         if job.pinned_node is not None:
             return {job.pinned_node: self._pinned_wait_reason(job, job.pinned_node, now)}
-        found = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
-        found |= {node: capacity.explain_unschedulable(job) for node, capacity in self._free.items()}
-        found |= dict.fromkeys(self._gpuless_nodes(job, now), NO_GPU.message)
-        found |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._free}
+
+        # Where several reasons apply, the later one replaces the earlier.
+        reasons = {node: self._selector.why_unfit(member) for node, member in self._state.members.items()}
+        reasons |= {node: capacity.explain_unschedulable(job) for node, capacity in self._free.items()}
+        reasons |= dict.fromkeys(self._gpuless_nodes(job, now), NO_GPU.message)
+        reasons |= {node: reason for node, reason in self._selector.refusals(job).items() if node in self._free}
         if is_open_ended(job):
-            found |= dict.fromkeys(self._rentals_on_other_games(job), "plays other configurations")
+            reasons |= dict.fromkeys(self._rentals_on_other_games(job), "plays other configurations")
         for node, reason in (
             (self._last_oom_node(job, now), "ran out of memory on this job, so another node will try first"),
             (parent_gauntlet_node(job, self._state), "is running that gauntlet itself"),
         ):
             if node is not None and node in self._free:
-                found[node] = reason
+                reasons[node] = reason
+
         if is_child_task(job.task):  # the nodes that it may use come first, because messages name only a few
             ranked = rank_nodes_for_child_job(self._state, self._settings, job, now)
-            return {node: found[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
-        return found
+            return {node: reasons[node] or ranked[node] for node in sorted(ranked, key=lambda node: bool(ranked[node]))}
+        return reasons
 
     def _place_pinned(self, job: Job, node: str, now: float) -> list[CommandPayload]:
-        """Only selfplay may wait for capacity without a limit: a queued run blocks all training of its game."""
+        """Assign a pinned job to its node, let it wait, or cancel it.
+
+        Only selfplay may wait for capacity without a limit, since a queued run blocks all training of its game.
+        """
         if not (reason := self._pinned_wait_reason(job, node, now)):
             return self._free[node].reserve_and_assign(job)
         is_overdue = now - max(job.queued_at, job.not_before) > PINNED_WAIT_S
@@ -296,11 +333,13 @@ class JobPlacer:
         reasons = self.unschedulable_reasons(job, now)
         return next((self._free[node] for node, reason in reasons.items() if not reason), None)
 
-    def _place_trial(self, job: Job, exhausted: str | None) -> FreeCapacity | None:
-        """The node on which a trial is least in the way; after each failure, the next one."""
-        refused = {*self._selector.refusals(job), exhausted}
+    def _place_trial(self, job: Job, oom_node: str | None) -> FreeCapacity | None:
+        """Choose the least loaded node for a trial. Each failed attempt moves it on to the next node."""
+        refused = {*self._selector.refusals(job), oom_node}
         fitting = [free for node, free in self._free.items() if node not in refused and free.can_fit(job)]
-        fitting.sort(key=lambda it: (it.other_cores + it.trials) / member_trial_slots(it.member, needs_gpu=False))
+        fitting.sort(
+            key=lambda free: (free.other_cores + free.trials) / member_trial_slots(free.member, needs_gpu=False)
+        )
         return fitting[job.attempts % len(fitting)] if fitting else None
 
     def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
@@ -321,43 +360,51 @@ class JobPlacer:
         if unsuited := self._gpuless_nodes(job, now):
             excluded = {*unsuited, *self._selector.refusals(job)}
             sizes = [(capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded]
-        enough = (it for most, it in sizes if most >= job_memory_bytes(job))
-        return node if any(it != node for it in enough) else None
+        has_alternative = any(name != node and size >= job_memory_bytes(job) for size, name in sizes)
+        return node if has_alternative else None
 
-    def _choose_node(self, job: Job, exhausted: str | None, now: float) -> FreeCapacity | None:
-        barred = tuple(node for node in (parent_gauntlet_node(job, self._state), exhausted) if node is not None)
+    def _choose_node(self, job: Job, oom_node: str | None, now: float) -> FreeCapacity | None:
+        barred = tuple(node for node in (parent_gauntlet_node(job, self._state), oom_node) if node is not None)
         barred += self._gpuless_nodes(job, now)
+
+        # Skip the search if a job with the same needs has found no node.
         # Each gauntlet excludes different nodes: the trainer of its candidate, and those that are too old for it.
-        whole = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
-        made = whole.candidate if isinstance(whole, GauntletTask) else ""
-        size = (f"{job.kind} {made}", job.cores, process_memory_bytes(job.task), barred)
-        if size in self._unplaceable:
+        task = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
+        candidate = task.candidate if isinstance(task, GauntletTask) else ""
+        needs = (f"{job.kind} {candidate}", job.cores, process_memory_bytes(job.task), barred)
+        if needs in self._unplaceable:
             return None
-        given = {node: capacity.assigned_cores for node, capacity in self._free.items()}
+
+        assigned_cores = {node: capacity.assigned_cores for node, capacity in self._free.items()}
         with_gpu = {node for node, capacity in self._free.items() if capacity.uses_gpu_slots_well(job)}
-        for it in self._rerank_nodes(job, self._selector.rank_nodes(job, given, with_gpu), with_gpu):
-            if not it.unfit and it.node not in barred and self._free[it.node].can_fit(job):
-                return self._free[it.node]
-        self._unplaceable.add(size)
+        for choice in self._rerank_nodes(job, self._selector.rank_nodes(job, assigned_cores, with_gpu), with_gpu):
+            if not choice.unfit and choice.node not in barred and self._free[choice.node].can_fit(job):
+                return self._free[choice.node]
+        self._unplaceable.add(needs)
         return None
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
-        """Move nodes back, but not behind those without a GPU, that would download the nets or train more slowly."""
+        """Demote the nodes that would have to download the job's nets, or would train more slowly.
+
+        A node with a free GPU still comes before all nodes without one.
+        """
         foreign = self._rentals_on_other_games(job)
-        widths = self._ddp_rank_counts(job)
+        rank_counts = self._ddp_rank_counts(job)
         busy = set[str]()
         rivals = set[str]()
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-            beside = (find_rival_net_to_train(self._state, it, self._settings) for it in self._settings.active_games)
-            rivals = {rival.node for rival in beside if rival is not None}
+            rival_nets = (
+                find_rival_net_to_train(self._state, game, self._settings) for game in self._settings.active_games
+            )
+            rivals = {rival.node for rival in rival_nets if rival is not None}
         busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
-        if not (foreign or busy or rivals or len(set(widths.values())) > 1):
+        if not (foreign or busy or rivals or len(set(rank_counts.values())) > 1):
             return ranked
 
         def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
-            ranks, local_ranks = widths.get(node, (0, 0))
+            ranks, local_ranks = rank_counts.get(node, (0, 0))
             return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks, node in rivals
 
         return sorted(ranked, key=penalties)
@@ -369,8 +416,11 @@ class JobPlacer:
         ddp = DdpGroupPlanner(self._state, self._settings)
         batch = job.task.batch
         return {
-            node: (ddp.usable_rank_count(it.member, batch, job.cores), max(1, gpus_used_for_batch(it.member, batch)))
-            for node, it in self._free.items()
+            node: (
+                ddp.usable_rank_count(free.member, batch, job.cores),
+                max(1, gpus_used_for_batch(free.member, batch)),
+            )
+            for node, free in self._free.items()
         }
 
     def _rentals_on_other_games(self, job: Job) -> set[str]:
@@ -383,8 +433,10 @@ class JobPlacer:
         if work not in self._ranked:
             foreign = self._rentals_on_other_games(job) if is_open_ended(job) else ()
             free = [node for node, capacity in self._free.items() if capacity.free_cores > 0 and node not in foreign]
-            ranked = sorted(self._selector.rank_nodes(job, among=free), key=lambda it: it.node not in self._assigned)
-            self._ranked[work] = [self._free[it.node] for it in ranked]
+            ranked = sorted(
+                self._selector.rank_nodes(job, among=free), key=lambda choice: choice.node not in self._assigned
+            )
+            self._ranked[work] = [self._free[choice.node] for choice in ranked]
         if key not in self._queues:
             steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
             self._queues[key] = SelfplayNodeFillOrder(steps)
@@ -417,8 +469,8 @@ def parent_gauntlet_node(job: Job, state: ClusterState) -> str | None:
     """The node that runs the gauntlet of a part; it gets no part of it, because it plays missing chunks itself."""
     if not isinstance(job.task, GauntletPartTask):
         return None
-    whole = state.jobs.active.get(job.task.gauntlet)
-    return None if whole is None else whole.node
+    gauntlet = state.jobs.active.get(job.task.gauntlet)
+    return None if gauntlet is None else gauntlet.node
 
 
 def _evict_draining(state: ClusterState) -> Iterator[Cancel | RequeueJob]:

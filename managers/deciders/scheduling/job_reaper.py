@@ -17,9 +17,9 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import ExpireLeases, RequeueJob
 from managers.state.records.jobs import Job, JobStatus
 
-UNREPORTED_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
-FETCH_S = 2000.0  # to fetch and start it: nodes give up after 1,800 s of fetching themselves
-PAUSE_S = 60.0  # after the first lapse; four times as long after each further one
+UNREPORTED_S = 120.0  # time for a node to list a new job in a heartbeat; two leases are allowed if that is longer
+FETCH_S = 2000.0  # time to fetch a job's inputs and start it; nodes themselves give up after 1,800 s
+PAUSE_S = 60.0  # a node gets no jobs for this long after its first lapse, and four times as long after each further one
 PAUSE_MAX_S = 3600.0
 
 
@@ -34,13 +34,13 @@ class NodeAssignmentBackoff:
 def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """Expire the leases of nodes that have jobs and were silent for a full lease period."""
     working = state.jobs.assigned_by_node() if silent else {}
-    gone = (it for it in state.members.values() if it.node in silent and it.node in working)
-    return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))
+    lost_members = (member for member in state.members.values() if member.node in silent and member.node in working)
+    return Decision(tuple(ExpireLeases(node=member.node, session=member.session) for member in lost_members))
 
 
-def extend_penalty(known: NodeAssignmentBackoff | None, at: float) -> NodeAssignmentBackoff:
-    """A node's penalty after one more lapse; old ones are forgotten."""
-    count = 1 if known is None or at - known.until > PAUSE_MAX_S else known.count + 1
+def extend_penalty(previous: NodeAssignmentBackoff | None, at: float) -> NodeAssignmentBackoff:
+    """Return a node's penalty after one more lapse. A penalty that ended long ago no longer counts."""
+    count = 1 if previous is None or at - previous.until > PAUSE_MAX_S else previous.count + 1
     return NodeAssignmentBackoff(count, at + min(PAUSE_S * 4 ** min(count - 1, 10), PAUSE_MAX_S))
 
 
@@ -49,7 +49,7 @@ class UnstartedJobReaper:
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._since: dict[tuple[str, int], float] = {}  # by job and fence
+        self._since: dict[tuple[str, int], float] = {}  # when each lease was first seen, by job and fence
         self._penalties: dict[str, NodeAssignmentBackoff] = {}
 
     def decide(self, state: ClusterState, reported: Collection[str], at: float) -> Decision:
@@ -60,24 +60,27 @@ class UnstartedJobReaper:
         active = state.jobs.active.values()
         for job in active:
             if job.status is JobStatus.RUNNING and job.node in self._penalties and (job.id, job.fence) in self._since:
-                del self._penalties[job.node]  # it has started one
+                del self._penalties[job.node]  # the node has started a job, which ends its streak
+
         leased = {(job.id, job.fence): job for job in active if job.status is JobStatus.LEASED}
         self._since = {key: self._since.get(key, at) for key in leased}
         silent_s = max(UNREPORTED_S, 2 * self._settings.current.jobs.lease_seconds)
-        late = [
+        late_jobs = [
             job for key, job in leased.items()
             if at - self._since[key] > (FETCH_S if job.id in reported else silent_s)
         ]  # fmt: skip
-        for node in {job.node for job in late if job.node is not None}:
+        for node in {job.node for job in late_jobs if job.node is not None}:
             self._penalties[node] = extend_penalty(self._penalties.get(node), at)
-        return Decision(tuple(_release_unstarted(job) for job in late))
+        return Decision(tuple(_release_unstarted(job) for job in late_jobs))
 
     def penalized_nodes(self, at: float) -> Mapping[str, str]:
         """The nodes that get no jobs now because they let some lapse."""
         return {
-            node: f"failed to start {it.count} jobs in a row; it will get another job in {it.until - at:.0f} s"
-            for node, it in self._penalties.items()
-            if it.until > at
+            node: (
+                f"failed to start {penalty.count} jobs in a row; it will get another job in {penalty.until - at:.0f} s"
+            )
+            for node, penalty in self._penalties.items()
+            if penalty.until > at
         }
 
 

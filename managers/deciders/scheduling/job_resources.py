@@ -10,13 +10,13 @@ from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import GPU_SLOTS_MAX
 
-SAMPLES_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
-GPU_WAIT_S = 600.0  # for a GPU to recover or its machine to restart, before learning continues on CPUs
+SAMPLES_PER_DEVICE = 1024  # smallest part of a batch for each device; with less, several are no faster than one
+GPU_WAIT_S = 600.0  # how long a run waits for a GPU to recover, before learning continues on CPUs
 MB = 1_000_000
 GB = 1_000 * MB
 # Peaks of one process with a net of size nano on a CPU. Games by the heuristic are counted without the files of
 # libraries: processes share those, and the system may drop them.
-GAMES_BYTES = 200 * MB  # by the heuristic: 140 to 150 on small boards
+GAMES_BYTES = 200 * MB  # games by the heuristic, measured at 140 to 150 MB on small boards
 LARGE_GAMES_BYTES = 400 * MB  # 270 on square19, 380 on hexagonal
 NET_BYTES = 750 * MB  # games with a net: 490 to 680 on all boards; training on a small one: 740
 LARGE_TRAINING_BYTES = 1_200 * MB  # on hexagonal: 1,150
@@ -69,5 +69,5 @@ def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:
 
 
 def job_memory_bytes(job: Job, *, gpus: bool = False) -> int:
-    """The same for all processes of a job."""
+    """Return the free memory that a node must have for all processes of a job."""
     return process_count(job) * process_memory_bytes(job.task, gpus=gpus)

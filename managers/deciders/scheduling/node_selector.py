@@ -23,14 +23,14 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member, NodeTrustOrigin, describe_implausible_member
 
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
-WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and neither was measured
+WITHOUT_GPU = 0.1  # assumed throughput of a net on CPU cores relative to a GPU, until both are measured
 LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
 MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary", "rating"})
 BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
-OTHER_NODE_WAIT_S = 600.0  # for another machine to take a net's gauntlet; then its trainer may, if others are full
+OTHER_NODE_WAIT_S = 600.0  # a job waits this long for a node without a conflict of interest
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
 NO_SCHEMAS: Mapping[str, int] = MappingProxyType({})
 TRUST = TrustPolicy()
@@ -42,7 +42,7 @@ class RankedNode:
 
     node: str
     score: float
-    parts: Mapping[str, float]  # unweighted
+    parts: Mapping[str, float]  # the components of the score, before weighting
     unfit: str = ""
 
 
@@ -81,12 +81,14 @@ class NodeSelector:
         for job in state.jobs.active.values():
             if job.node is not None and job.kind != "selfplay":
                 self._busy[job.node] = self._busy.get(job.node, 0) + job.cores
-        latest = list(islice(reversed(state.jobs.finished.values()), LATEST_JOBS))
-        for job in latest:
+
+        # Count the games of parts first, because they must not add to the speed of their gauntlet's node.
+        latest_jobs = list(islice(reversed(state.jobs.finished.values()), LATEST_JOBS))
+        for job in latest_jobs:
             if isinstance(job.task, tasks.GauntletPartTask) and isinstance(job.outcome, tasks.GauntletPartOutcome):
-                whole = job.task.gauntlet
-                self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
-        for job in latest:
+                gauntlet = job.task.gauntlet
+                self._helped[gauntlet] = self._helped.get(gauntlet, 0) + job.outcome.games
+        for job in latest_jobs:
             self._record_finished_job(job)
         self._speeds = {work: relative_node_speeds(rates) for work, rates in self._rates.items()}  # 1: the fastest node
 
@@ -97,10 +99,10 @@ class NodeSelector:
         with_gpu: Collection[str] | None = None,
         among: Iterable[str] | None = None,
     ) -> tuple[RankedNode, ...]:
-        """All members, or those `among` some, ranked for a job, the best first.
+        """Rank the nodes for a job, the best first.
 
-        `taken` are further busy cores by node, beyond those of its jobs in the state. `with_gpu` are the nodes that
-        have a GPU free for the job; None: all that have one.
+        `taken` has each node's busy cores beyond those of its jobs in the state. `with_gpu` lists the nodes that have a
+        GPU free for the job, and defaults to all that have one. `among` restricts the ranking to some members.
         """
         slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
         refusals = self.refusals(job)
@@ -110,7 +112,7 @@ class NodeSelector:
             self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), holder=holder)
             for node in (members if among is None else among)
         ]
-        return tuple(sorted(ranked, key=lambda it: (it.unfit != "", -it.score, it.node)))
+        return tuple(sorted(ranked, key=lambda choice: (choice.unfit != "", -choice.score, choice.node)))
 
     def select_best_node(self, job: Job, taken: Mapping[str, int] = MappingProxyType({})) -> str | None:
         """The best node for a job; None when there is none."""
@@ -122,37 +124,45 @@ class NodeSelector:
         if job.kind not in TRUST_SETTINGS:
             return {}
         by_origin = {origin: self._trust.refusal_reason(origin, job.kind) for origin in NodeTrustOrigin}
-        found = {node: reason for node, member in self._state.members.items() if (reason := by_origin[member.origin])}
+        reasons = {
+            node: by_origin[member.origin] for node, member in self._state.members.items() if by_origin[member.origin]
+        }
         for node, reason in find_too_old_nodes(job.task, self._node_schemas).items():
-            found.setdefault(node, reason)
+            reasons.setdefault(node, reason)
+
+        # A quarantined guest is always refused, but an own node only if another one can do the job.
         for node, reason in self._trust.doubted.items():
-            if self._state.is_guest(node) or self._has_alternative(node, found):
-                found.setdefault(node, reason)
-        party, reason = self._conflict_of_interest(job)
+            if self._state.is_guest(node) or self._has_alternative(node, reasons):
+                reasons.setdefault(node, reason)
+
+        interested_node, reason = self._conflict_of_interest(job)
         is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
-        if party is not None and is_new and self._has_alternative(party, found):
-            found.setdefault(party, reason)
-        return found
+        if interested_node is not None and is_new and self._has_alternative(interested_node, reasons):
+            reasons.setdefault(interested_node, reason)
+        return reasons
 
     def _conflict_of_interest(self, job: Job) -> tuple[str | None, str]:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
         if isinstance(job.task, tasks.GauntletTask):
             trainer = node_that_trained_net(self._state, job.game, job.task.candidate)
             return trainer, "it trained the net, so another machine will test it"
-        played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
-        if played and (last := played[-1].node) is not None and self._state.is_guest(last):
-            return last, "it played the champion's last test games, so another machine will play the next ones"
+        reports = self._state.learner(job.game).job_games if job.kind == "canary" else ()
+        last_node = reports[-1].node if reports else None
+        if last_node is not None and self._state.is_guest(last_node):
+            return last_node, "it played the champion's last test games, so another machine will play the next ones"
         return None, ""
 
     def _has_alternative(self, node: str, refused: Collection[str]) -> bool:
-        """Whether another machine can do a job instead of one that should not.
+        """Whether another machine can do a job in place of `node`.
 
-        One of the cluster's own with a GPU gives way only to another with one, or the job would take ten times as long.
+        An own node with a GPU gives way only to another node with a GPU, or the job would take ten times as long.
         """
         members = self._state.members
-        others = [it for it in members.values() if it.node not in {node, *refused} and not self.why_unfit(it)]
+        others = [
+            member for member in members.values() if member.node not in {node, *refused} and not self.why_unfit(member)
+        ]
         needs_gpu = node in members and bool(members[node].gpus) and not self._state.is_guest(node)
-        return any(it.gpus or not needs_gpu for it in others)
+        return any(member.gpus or not needs_gpu for member in others)
 
     def _score_node(
         self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, holder: str | None
@@ -185,8 +195,8 @@ class NodeSelector:
         }
 
     def speed_of(self, node: str) -> float | None:
-        """The mean of a node's speeds at its kinds of jobs, 1 being the fastest node; None where none was measured."""
-        speeds = [found[node] for found in self._speeds.values() if node in found]
+        """Return a node's mean speed relative to the fastest node, or None if none of its jobs was measured."""
+        speeds = [by_node[node] for by_node in self._speeds.values() if node in by_node]
         return sum(speeds) / len(speeds) if speeds else None
 
     def _relative_speed(self, node: str, job: Job) -> float:
@@ -200,11 +210,13 @@ class NodeSelector:
         """
         members = self._state.members
         measured = self._speeds.get((speed_category(job.kind), job.game), {})
-        with_gpu = {it.node for it in members.values() if it.gpus} if with_gpu is None else set(with_gpu)
+        with_gpu = {member.node for member in members.values() if member.gpus} if with_gpu is None else set(with_gpu)
         if not with_gpu:
             return frozenset()
-        known = {node for node in measured if node in members and not members[node].gpus}
-        return frozenset(members.keys() - with_gpu - (frozenset() if with_gpu.isdisjoint(measured) else known))
+        slow_nodes = members.keys() - with_gpu
+        if not with_gpu.isdisjoint(measured):
+            slow_nodes -= {node for node in measured if node in members and not members[node].gpus}
+        return frozenset(slow_nodes)
 
     def _locality_score(self, node: str, job: Job) -> float:
         """The share of a training run's games, or of another job's nets, that the node produced itself."""
@@ -226,6 +238,7 @@ class NodeSelector:
             record.failed += 1
         if job.outcome is not None and job.outcome.kind == "training":
             self._trainers.setdefault(job.outcome.candidate, job.node)
+
         rate = job_throughput(job, self._helped.get(job.id, 0))
         if rate is not None:
             measured = self._rates.setdefault((speed_category(job.kind), job.game), {}).setdefault(job.node, [])
@@ -241,16 +254,16 @@ def node_with_rival_net(state: ClusterState, job: Job) -> str | None:
     for past in reversed(state.jobs.finished.values()):
         is_same = tasks.is_size_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
         if is_same and past.status is JobStatus.SUCCEEDED:
-            with_gpus = {it.node for it in state.members.values() if it.gpus}
+            with_gpus = {member.node for member in state.members.values() if member.gpus}
             return past.node if past.node in with_gpus or not with_gpus else None
     return None
 
 
 def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float]:
     """The median rate of each node, as a share of the highest one."""
-    medians = {node: median(it) for node, it in rates.items()}
-    most = max(medians.values())
-    return {node: rate / most for node, rate in medians.items()}
+    medians = {node: median(node_rates) for node, node_rates in rates.items()}
+    fastest = max(medians.values())
+    return {node: rate / fastest for node, rate in medians.items()}
 
 
 def speed_category(kind: str) -> str:
@@ -273,10 +286,10 @@ def job_throughput(job: Job, helped: int = 0) -> float | None:
 def _work_done(job: Job) -> int:
     """The amount of work in a job: games, or steps of a training run."""
     match job.outcome:
-        case tasks.TrainingOutcome() as found:
-            return found.steps
-        case tasks.SelfplayOutcome() | tasks.GauntletPartOutcome() as found:
-            return sum_plausible_counts((found.games,), "games")
-        case tasks.GauntletOutcome() as found:
-            return sum_plausible_counts((matchup.games for matchup in found.rows), "games")
+        case tasks.TrainingOutcome() as outcome:
+            return outcome.steps
+        case tasks.SelfplayOutcome() | tasks.GauntletPartOutcome() as outcome:
+            return sum_plausible_counts((outcome.games,), "games")
+        case tasks.GauntletOutcome() as outcome:
+            return sum_plausible_counts((matchup.games for matchup in outcome.rows), "games")
     return job.task.games if isinstance(job.task, tasks.CanaryTask) else 0

@@ -38,14 +38,14 @@ from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.config.schema import Settings
 
 SELFPLAY_PRIORITY = 50
-OUTDATED_JOBS = 4  # times the length of a job, after which one ends that was queued with another net
-SURPLUS_MAX = 64  # waiting jobs that stay although no core is free for them: nodes that are away come back
-PASS_MAX = 1000  # jobs that one pass queues, and surplus ones that it ends; the next pass follows at once
+OUTDATED_JOBS = 4  # a job that was queued with an earlier net ends after this many time slices
+SURPLUS_MAX = 64  # this many jobs may stay queued without a free core, since absent nodes often come back
+PASS_MAX = 1000  # most jobs that one pass queues, or cancels as surplus; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
-TEAM_WAIT_S = 30.0  # for a team to find capacity
+TEAM_WAIT_S = 30.0  # a queued team is cancelled if it finds no capacity within this time
 SHALLOW = 4  # a job with this many times too few simulations ends early, because most of its games would go unused
 
-Team = tuple[int, str]  # its cores and its configuration; "": whichever has its turn
+Team = tuple[int, str]  # cores and configuration; "" stands for the configuration that is furthest behind
 
 
 class QueuePopulator:
@@ -62,49 +62,61 @@ class QueuePopulator:
         unfit: Mapping[str, str] = NO_UNFIT,
         machines: Mapping[str, ReportedCapacity] = NO_HEARTBEATS,
     ) -> Decision:
-        """Selfplay jobs to cancel and to queue, and why configurations get none.
+        """Cancel obsolete selfplay jobs, queue new ones for the free cores, and report the paused configurations.
 
         `unfit` and `machines` are as for the Dispatcher; teams are made to fit them.
         """
         if state.halt is not None:
             return Decision()
         if not self._settings.active_games:
-            paused = tuple(wait_condition(it, "selfplay", "the game is in paused_games") for it in self._settings.games)
+            paused = tuple(
+                wait_condition(game, "selfplay", "the game is in paused_games") for game in self._settings.games
+            )
             return Decision(tuple(map(self._cancel_for_inactive_game, _preemptible_jobs(state))), paused)
+
         waits = tuple(self._scheduler.pause_conditions(state, now))
         resting = {wait.game for wait in waits}
         balance = self._scheduler.share_balance(state, now)
         assigned = self._scheduler.assign_games_to_rentals(state, now, unfit)
-        ended = tuple(self._cancel_obsolete(state, balance, resting, assigned, now))
-        gone = {payload.job for payload in ended}
+        cancellations = tuple(self._cancel_obsolete(state, balance, resting, assigned, now))
+        cancelled_ids = {payload.job for payload in cancellations}
         draining = {member.node for member in state.members.values() if member.draining}
-        kept = [job for job in _preemptible_jobs(state) if job.id not in gone and job.node not in draining]
-        if (size := cores_per_job_max(state)) == 1 and not assigned:
-            missing = self.target_selfplay_cores(state) - sum(job.cores for job in kept)
+        remaining_jobs = [
+            job for job in _preemptible_jobs(state) if job.id not in cancelled_ids and job.node not in draining
+        ]
+
+        # Work out which jobs are missing: single cores in a small cluster, otherwise teams that fit each machine.
+        team_size = cores_per_job_max(state)
+        if team_size == 1 and not assigned:
+            missing = self.target_selfplay_cores(state) - sum(job.cores for job in remaining_jobs)
             wanted = [(1, "")] * min(missing, PASS_MAX)
-            surplus = _cancel_surplus(kept, -missing)
+            surplus = _cancel_surplus(remaining_jobs, -missing)
         else:
-            teams = Counter(self._plan_multicore_jobs(state, size, unfit, machines, assigned))
-            for job in kept:
+            teams = Counter(self._plan_multicore_jobs(state, team_size, unfit, machines, assigned))
+            for job in remaining_jobs:
                 if job.status is JobStatus.QUEUED:
-                    teams[job.cores, job.game if teams[job.cores, job.game] > 0 else ""] -= 1
+                    # A queued job stands for a planned team of its own game, or else for one of any game.
+                    planned_game = job.game if teams[job.cores, job.game] > 0 else ""
+                    teams[job.cores, planned_game] -= 1
             wanted = sorted(teams.elements(), reverse=True)
-            surplus = _cancel_surplus(kept, -teams.total())
-        for name in gone:
+            surplus = _cancel_surplus(remaining_jobs, -teams.total())
+
+        for name in cancelled_ids:
             balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
         capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        return Decision((*ended, *surplus, *self._enqueue_selfplay(state, balance, resting, wanted[:capacity])), waits)
+        enqueues = self._enqueue_selfplay(state, balance, resting, wanted[:capacity])
+        return Decision((*cancellations, *surplus, *enqueues), waits)
 
     def target_selfplay_cores(self, state: ClusterState) -> int:
-        """How many cores should play selfplay: those that no other job has, at least those kept for selfplay."""
+        """Count the cores that should play selfplay: all that no other job has, and at least the reserved ones."""
         wanted = 0
         running = state.jobs.assigned_by_node()
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
-            others = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
+            busy_cores = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
             targets = self._scheduler.get_hybrid_job_targets(member)
-            wanted += max(targets.gpu + targets.cpu - others, self._scheduler.reserved_cores(member))
+            wanted += max(targets.gpu + targets.cpu - busy_cores, self._scheduler.reserved_cores(member))
         return wanted
 
     def _plan_multicore_jobs(
@@ -115,23 +127,25 @@ class QueuePopulator:
         machines: Mapping[str, ReportedCapacity],
         assigned: GameAssignment,
     ) -> Iterator[Team]:
-        """The jobs that the machines have cores and memory for now, whichever configuration they play."""
+        """Yield the teams that the free cores and memory of each machine can hold."""
         running = state.jobs.assigned_by_node()
         tasks = list[SelfplayTask]()
         for node, member in state.members.items():
             jobs = running.get(node, ())
             machine = machines.get(node)
-            free = member.cores - sum(job.cores for job in jobs)
-            if free <= 0 or node in unfit or not member.is_real or member.draining:
+            free_cores = member.cores - sum(job.cores for job in jobs)
+            if free_cores <= 0 or node in unfit or not member.is_real or member.draining:
                 continue
+
+            # The game may be chosen later, so allow for the one that needs the most memory.
             tasks = tasks or [self._scheduler.build_task(state, game) for game in self._settings.active_games]
-            gpus = usable_gpus(member, machine) > 0
-            needed = max(process_memory_bytes(task, gpus=gpus) for task in tasks)
-            free = int(min(free, free_memory_bytes(member, jobs, machine, gpus=gpus) / needed))
+            has_gpu = usable_gpus(member, machine) > 0
+            process_bytes = max(process_memory_bytes(task, gpus=has_gpu) for task in tasks)
+            free_cores = int(min(free_cores, free_memory_bytes(member, jobs, machine, gpus=has_gpu) / process_bytes))
             if node in assigned:
-                yield from _divide_cores_among_games(free, assigned[node], jobs)
+                yield from _divide_cores_among_games(free_cores, assigned[node], jobs)
             else:
-                yield from ((cores, "") for cores in split_cores(free, size))
+                yield from ((cores, "") for cores in split_cores(free_cores, size))
 
     def _cancel_obsolete(
         self,
@@ -147,6 +161,7 @@ class QueuePopulator:
         tasks = {game: scheduler.build_task(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.has_enough_bootstrap_games(state, game, now)}
         reassigned = _find_misassigned_selfplay(state, assigned, resting) if len(games) > 1 else ()
+
         for job in _preemptible_jobs(state):
             assert isinstance(job.task, SelfplayTask)
             if job.game not in games:
@@ -188,7 +203,7 @@ class QueuePopulator:
         return model in NET_FREE_EVALUATORS or job.started_at is None or is_late
 
     def _has_outdated_sims(self, job: Job, task: SelfplayTask, sims: int, now: float) -> bool:
-        """Whether the time of a job with a net is up, and the next one would search more or less deeply."""
+        """Whether a job should end because new jobs use another number of simulations."""
         if task.sims == sims or task.model in NET_FREE_EVALUATORS:
             return False
         is_shallow = self._settings.selfplay.sims == "auto" and not task.games and SHALLOW * task.sims <= sims
@@ -217,7 +232,7 @@ class QueuePopulator:
     def _enqueue_selfplay(
         self, state: ClusterState, balance: SelfplayShareBalance, resting: Collection[str], wanted: Iterable[Team]
     ) -> Iterator[Enqueue]:
-        """Commands for these jobs; each choice counts the jobs before it as queued."""
+        """Queue the wanted teams. Each one changes the balance from which the next one's game is chosen."""
         tasks: dict[str, SelfplayTask] = {}
         for cores, assigned in wanted:
             game = assigned or balance.most_underserved(resting)
@@ -240,21 +255,23 @@ def _divide_cores_among_games(free: int, games: Sequence[str], running: Sequence
 
 
 def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
-    """Open-ended selfplay of other configurations than its machine's, or with cores that one of those should have."""
+    """Find the selfplay jobs whose game is not assigned to their machine, or exceeds its share of the cores."""
     names = set[str]()
     cores = Counter[tuple[str, str]]()
     for job in filter(is_open_ended, _preemptible_jobs(state)):
-        if job.node is not None and (games := assigned.get(job.node)) and job.game not in resting:
-            cores[job.node, job.game] += job.cores
-            if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
-                names.add(job.id)
+        if job.node is None or not assigned.get(job.node) or job.game in resting:
+            continue
+        games = assigned[job.node]
+        cores[job.node, job.game] += job.cores
+        if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
+            names.add(job.id)
     return names
 
 
-def _cancel_surplus(kept: Sequence[Job], surplus: int) -> Iterator[Cancel]:
-    """Cancellations of waiting jobs, where most jobs are for cores that the cluster no longer has."""
-    if 2 * surplus > len(kept) and surplus > SURPLUS_MAX:
-        waiting = [job for job in kept if job.status is JobStatus.QUEUED]
+def _cancel_surplus(jobs: Sequence[Job], surplus: int) -> Iterator[Cancel]:
+    """Cancel queued jobs if most of `jobs` were meant for cores that the cluster no longer has."""
+    if 2 * surplus > len(jobs) and surplus > SURPLUS_MAX:
+        waiting = [job for job in jobs if job.status is JobStatus.QUEUED]
         for job in waiting[-surplus:][:PASS_MAX]:
             yield Cancel(job=job.id, reason="there are not enough cores for all jobs")
 

@@ -12,8 +12,8 @@ GetNodeSchemas = Callable[[], Mapping[str, int]]  # the newest schema that each 
 
 def is_first_gauntlet(task: Task) -> bool:
     """Whether a task is a gauntlet without a champion, or a part of one."""
-    whole = task.of if isinstance(task, GauntletPartTask) else task
-    return isinstance(whole, GauntletTask) and whole.champion is None
+    gauntlet = task.of if isinstance(task, GauntletPartTask) else task
+    return isinstance(gauntlet, GauntletTask) and gauntlet.champion is None
 
 
 def find_too_old_nodes(task: Task, node_schemas: Mapping[str, int]) -> dict[str, str]:

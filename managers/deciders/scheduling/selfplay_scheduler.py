@@ -33,12 +33,13 @@ from ringrift_core.config.schema import Settings
 IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
 STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
 IMBALANCE = 1.5  # machines by which two configurations may differ from their shares; above 1, so that none moves back
-ENDED_JOBS_MAX = 2000  # that are searched for what an idle machine played last
+ENDED_JOBS_MAX = 2000  # this many ended jobs are searched for the game that an idle machine played last
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
-USAGE_WINDOW_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
-ASSIGNED_MIN = 8  # rented machines, from which they are assigned even to a single configuration, to have one job each
+# The window also lasts until one core could give every configuration its floor this many times.
+USAGE_WINDOW_ROUNDS = 2.0
+ASSIGNED_MIN = 8  # from this many rented machines on, even a single configuration is assigned, so that each has one job
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
 GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
@@ -60,10 +61,10 @@ class SelfplayShareBalance:
     received: Mapping[str, float]
 
     def most_underserved(self, resting: Collection[str] = ()) -> str | None:
-        """The configuration that is furthest behind its share; None when all of them are `resting`."""
-        whole = max(0.0, sum(self.received.values())) + 1.0
-        awake = [game for game in self.shares if game not in resting]
-        return max(awake, key=lambda game: (self.shares[game] - self.received[game] / whole, game), default=None)
+        """Return the configuration that is furthest behind its share, or None if all are `resting` (paused)."""
+        total = max(0.0, sum(self.received.values())) + 1.0
+        games = [game for game in self.shares if game not in resting]
+        return max(games, key=lambda game: (self.shares[game] - self.received[game] / total, game), default=None)
 
     def with_core_seconds(self, game: str, core_seconds: float) -> "SelfplayShareBalance":
         """A copy in which a configuration has received this many core-seconds more, or less."""
@@ -76,10 +77,10 @@ class SelfplayScheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._training = TrainingCoordinator(settings)
-        self._pace = LearningLoopTuner(settings)
+        self._tuner = LearningLoopTuner(settings)
 
     def get_hybrid_job_targets(self, member: Member) -> SelfplayJobTargets:
-        """One job per GPU slot, and one per remaining core, because every GPU job keeps a core busy."""
+        """Plan one job per GPU slot and one per remaining core. Every GPU job also keeps a core busy."""
         gpu = min(member.cores, gpu_slots(member.cores, member.gpus, self._settings))
         return SelfplayJobTargets(gpu=gpu, cpu=member.cores - gpu)
 
@@ -105,18 +106,19 @@ class SelfplayScheduler:
         }
 
     def share_balance(self, state: ClusterState, now: float) -> SelfplayShareBalance:
-        """Shares and received selfplay.
+        """Compute each configuration's target share, and the selfplay that it has recently received.
 
         Scans all nets and thousands of jobs, so call it once and then use `SelfplayShareBalance.with_core_seconds`.
         """
-        if len(games := self._settings.active_games) == 1:
+        games = self._settings.active_games
+        if len(games) == 1:
             return SelfplayShareBalance({games[0]: 1.0}, {games[0]: 0.0})
         return SelfplayShareBalance(self.target_shares(state, now), self.recent_core_seconds(state, now))
 
     def assign_games_to_rentals(self, state: ClusterState, now: float, unfit: Collection[str]) -> GameAssignment:
         """The configurations that each rented machine plays; other machines play whichever has its turn."""
-        able = (node for node, member in state.members.items() if member.cores and not member.draining)
-        nodes = [node for node in able if node not in unfit and state.is_rented(node)]
+        working_nodes = (node for node, member in state.members.items() if member.cores and not member.draining)
+        nodes = [node for node in working_nodes if node not in unfit and state.is_rented(node)]
         if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
         resting = {wait.game for wait in self.pause_conditions(state, now)}
@@ -140,8 +142,10 @@ class SelfplayScheduler:
         scores = {game: sum(self.score_components(state, game, now).values()) for game in games}
         floor = self._settings.scheduler.min_share_per_game(len(games))
         total = sum(scores.values())
-        free = 1.0 - floor * len(games)
-        return {game: floor + free * (scores[game] / total if total else 1 / len(games)) for game in games}
+        share_above_floors = 1.0 - floor * len(games)
+        return {
+            game: floor + share_above_floors * (scores[game] / total if total else 1 / len(games)) for game in games
+        }
 
     def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""
@@ -152,10 +156,14 @@ class SelfplayScheduler:
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
         spread = curriculum.weight_max - curriculum.weight_min
+
+        staleness = min(1.0, max(0.0, now - newest) / 3600 / STALE_H) if newest else 1.0
+        elo_velocity = min(1.0, max(0.0, elo_gain_per_hour(learner)) / VELOCITY_ELO_PER_H)
+        relative_weight = (weight - curriculum.weight_min) / spread if spread else 0.5
         return {
-            "staleness": weights.staleness * (min(1.0, max(0.0, now - newest) / 3600 / STALE_H) if newest else 1.0),
-            "elo_velocity": weights.elo_velocity * min(1.0, max(0.0, elo_gain_per_hour(learner)) / VELOCITY_ELO_PER_H),
-            "curriculum": weights.curriculum * ((weight - curriculum.weight_min) / spread if spread else 0.5),
+            "staleness": weights.staleness * staleness,
+            "elo_velocity": weights.elo_velocity * elo_velocity,
+            "curriculum": weights.curriculum * relative_weight,
             "quality": weights.quality * _canary_success_rate(learner),
             "data_deficit": weights.data_deficit * max(0.0, 1 - new_games / needed),
         }
@@ -169,13 +177,13 @@ class SelfplayScheduler:
 
     def recent_core_seconds(self, state: ClusterState, now: float) -> Mapping[str, float]:
         """Core-seconds of selfplay per configuration within `usage_window_s`, with those that active jobs will take."""
-        found = dict.fromkeys(self._settings.active_games, 0.0)
+        usage = dict.fromkeys(self._settings.active_games, 0.0)
         window_s = self.usage_window_s
         recent = takewhile(lambda job: now - (job.ended_at or 0.0) <= window_s, reversed(state.jobs.finished.values()))
         for job in (*state.jobs.active.values(), *recent):
-            if job.kind == "selfplay" and job.game in found:
-                found[job.game] += self.core_seconds(job, now)
-        return found
+            if job.kind == "selfplay" and job.game in usage:
+                usage[job.game] += self.core_seconds(job, now)
+        return usage
 
     def core_seconds(self, job: Job, now: float) -> float:
         """Core-seconds that a job has taken; for one that has not ended, at least those of its planned time."""
@@ -212,29 +220,33 @@ class SelfplayScheduler:
 
     def choose_sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay."""
-        first = state.learner(game).current is None
-        return self._settings.selfplay.bootstrap_sims if first else self._pace.choose_sims(state, game)
+        is_bootstrap = state.learner(game).current is None
+        return self._settings.selfplay.bootstrap_sims if is_bootstrap else self._tuner.choose_sims(state, game)
 
     def build_task(self, state: ClusterState, game: str) -> SelfplayTask:
         """The task of a selfplay job of a configuration that is queued now."""
         selfplay = self._settings.selfplay
         learner = state.learner(game)
         model = self.choose_model(state, game)
-        first = learner.current is None
-        opponents = [] if first or not selfplay.heuristic_share else [("heuristic", selfplay.heuristic_share)]
-        if not first and selfplay.previous_share and learner.rollback_target:
+        is_bootstrap = learner.current is None
+
+        opponents = []
+        if not is_bootstrap and selfplay.heuristic_share:
+            opponents.append(("heuristic", selfplay.heuristic_share))
+        if not is_bootstrap and selfplay.previous_share and learner.rollback_target:
             opponents.append((learner.rollback_target, selfplay.previous_share))
+
         task = SelfplayTask(
             game=game,
             model=model,
             sims=self.choose_sims(state, game),
-            cheap_sims=None if first else selfplay.cheap_sims,
-            full_share=None if first else selfplay.full_share,
+            cheap_sims=None if is_bootstrap else selfplay.cheap_sims,
+            full_share=None if is_bootstrap else selfplay.full_share,
             opening_max=selfplay.opening_max,
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
-        if first or min(selfplay.search_version, state.common_search_version) == 1:
+        if is_bootstrap or min(selfplay.search_version, state.common_search_version) == 1:
             return task
         return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
 
@@ -250,9 +262,9 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
     weight = 1.0
     if not curriculum.adaptive:
         return weight
-    settled = now - now % curriculum.rebalance_seconds
+    rebalanced_at = now - now % curriculum.rebalance_seconds
     for net in learner.nets.values():
-        if net.at > settled or net.status not in IMPROVING | STAGNANT:
+        if net.at > rebalanced_at or net.status not in IMPROVING | STAGNANT:
             continue
         target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
         weight += curriculum.ema_alpha * (target - weight)
@@ -260,9 +272,10 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
 
 
 def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
-    """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
+    """Give each machine one configuration, in proportion to `shares` and with at least one machine for each.
 
-    Too few machines divide the configurations evenly; one that would have more of them than cores is left out.
+    If there are fewer machines than configurations, the configurations are divided evenly. A machine that would get
+    more configurations than it has cores is left out.
     """
     games = tuple(shares)
     if len(games) <= 1:
@@ -270,6 +283,8 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
     if len(nodes) < len(games):
         groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
         return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
+
+    # Machines keep the game that they played last. The others join the game that is furthest behind.
     played = _last_played_game_by_node(state, set(nodes))
     scale = len(nodes) / (sum(shares.values()) or 1.0)
     players = {game: [node for node in nodes if played.get(node) == game] for game in games}
@@ -280,6 +295,8 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
     for node in nodes:
         if played.get(node) not in players:
             players[min(games, key=surplus)].append(node)
+
+    # Move machines only while the imbalance is large, since each move loses unfinished games.
     while donors := [game for game in games if len(players[game]) > 1]:
         ahead = max(donors, key=surplus)
         behind = min(games, key=surplus)

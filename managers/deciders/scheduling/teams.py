@@ -14,14 +14,14 @@ TEAM_MAX = 64  # processes of one job
 
 def cores_per_job_max(state: ClusterState) -> int:
     """The most cores that a new selfplay job gets."""
-    cores = sum(it.cores for it in state.members.values() if it.is_real and not it.draining)
+    cores = sum(member.cores for member in state.members.values() if member.is_real and not member.draining)
     return min(TEAM_MAX, max(1, -(-cores // JOBS_WANTED)))
 
 
 def split_cores(cores: int, size: int) -> list[int]:
-    """The cores of each job that fills this many free cores of a machine; none has more than `size`."""
-    whole, rest = divmod(max(0, cores), size)
-    return [size] * whole + ([rest] if rest else [])
+    """Divide a machine's free cores into teams of at most `size`, and return the cores of each."""
+    full_teams, rest = divmod(max(0, cores), size)
+    return [size] * full_teams + ([rest] if rest else [])
 
 
 def is_open_ended(job: Job) -> bool:

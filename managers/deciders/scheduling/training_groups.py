@@ -26,9 +26,9 @@ from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.config.schema import Settings
 
-HELPERS_MAX = 32  # for one net of a run, replacements included
+HELPERS_MAX = 32  # most helper jobs for one net of a run, replacements included
 ENGINE_NAMES = {"ddp": "torch.distributed", "diloco": "DiLoCo"}
-REPORT_S = 30.0  # after joining, in which a member reports its address
+REPORT_S = 30.0  # a member reports its address within this time after joining
 
 
 class DistributedTrainingPlan(NamedTuple):
@@ -41,7 +41,7 @@ class DistributedTrainingPlan(NamedTuple):
 
 
 def plan_group(state: ClusterState, settings: Settings, run: Job, pace: SoloTrainingTime) -> DistributedTrainingPlan:
-    """DDP where the trusted network allows it, else DiLoCo if that is requested, else one machine."""
+    """Choose DDP if the trusted network allows it, else DiLoCo if that is enabled, else a single machine."""
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
     reason = ""
     if settings.training.trusted_network:
@@ -57,7 +57,9 @@ def plan_group(state: ClusterState, settings: Settings, run: Job, pace: SoloTrai
 def decide_helper_jobs(settings: Settings, state: ClusterState, _now: float, silent: Collection[str] = ()) -> Decision:
     """Fill the vacant ranks of all runs that have reported their pace, and end helpers that must not continue."""
     decision = Decision()
-    for run in state.jobs.active.values() if state.halt is None else ():
+    if state.halt is not None:
+        return decision
+    for run in state.jobs.active.values():
         if run.pace is not None:
             decision += Decision(tuple(_cancel_prohibited_helpers(state, settings, run)))
             decision += _queue_missing_helpers(mark_silent_as_draining(state, silent), settings, run, run.pace)
@@ -75,13 +77,13 @@ def _prohibited_reason(state: ClusterState, settings: Settings, engine: Training
     """Why the present settings and addresses rule out an engine on these nodes; "" if they allow it."""
     if engine == "diloco":
         return "" if settings.training.allows_diloco else "DiLoCo has been turned off"
-    network = DdpGroupPlanner(state, settings)
-    exclusions = ((node, network.outside_network_reason(state.members[node])) for node in nodes if node is not None)
+    planner = DdpGroupPlanner(state, settings)
+    exclusions = ((node, planner.outside_network_reason(state.members[node])) for node in nodes if node is not None)
     return next((f"{node} {reason}" for node, reason in exclusions if reason), "")
 
 
 def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pace: SoloTrainingTime) -> Decision:
-    """A helper that failed is replaced; the rank of one that was cancelled stays vacant."""
+    """Queue a helper for each vacant rank. A failed helper is replaced, but a cancelled one is not."""
     group = [
         (job, job.task)
         for job in state.jobs.recent_jobs(run.queued_at)
@@ -89,6 +91,8 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
     ]
     if any(job.cause is JobEndCause.SLOW_GROUP for job, _ in group):
         return Decision()
+
+    # A group keeps the plan with which it was formed.
     if group:
         _, task = group[0]
         plan = DistributedTrainingPlan(task.engine, task.world_size, task.devices)
@@ -99,6 +103,7 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
         return Decision(waits=(wait,))
     if _prohibited_reason(state, settings, plan.engine, run.node):
         return Decision()
+
     taken = {task.rank for job, task in group if job.status not in FAILURES}
     vacant = (rank for rank in range(1, plan.machines) if rank not in taken)
     numbered = zip(vacant, range(len(group), HELPERS_MAX), strict=False)
@@ -106,7 +111,7 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
 
 
 def _enqueue_helper(run: Job, pace: SoloTrainingTime, plan: DistributedTrainingPlan, rank: int, number: int) -> Enqueue:
-    """DDP ranks split the same batches; each DiLoCo helper draws its own."""
+    """Build the command that queues a helper. DDP ranks split the same batches, while DiLoCo helpers draw their own."""
     assert isinstance(run.task, TrainingTask), "only training jobs have a pace"
     changes: dict[str, object] = {"parent": None, "gate": None, "rival_size": None, "size": pace.size}
     if plan.engine == "diloco":
@@ -148,16 +153,22 @@ def undersized_group_conditions(state: ClusterState, settings: Settings, now: fl
             remedy = f"upgrade all nodes, then run `{FINALIZE_COMMAND}`"
             yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)
         return
+
     if cidr is None:
         return
-    network = DdpGroupPlanner(state, settings)
-    own = (member for member in state.members.values() if not member.is_guest)
-    if sum(not network.outside_network_reason(member) or now - member.joined_at < REPORT_S for member in own) < 2:
+    planner = DdpGroupPlanner(state, settings)
+    own_nodes = (member for member in state.members.values() if not member.is_guest)
+    inside_or_new = [
+        member
+        for member in own_nodes
+        if not planner.outside_network_reason(member) or now - member.joined_at < REPORT_S
+    ]
+    if len(inside_or_new) < 2:
         text = f"torch.distributed is not in use: fewer than two of your own machines report an address in {cidr}"
         remedy = "compare training.trusted_network with `ip address` on each machine"
         yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)
-    elif network.slow_gpu_models:
-        hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_gpu_models))
+    elif planner.slow_gpu_models:
+        hardware = ", ".join(sorted(model or "CPUs" for model in planner.slow_gpu_models))
         text = f"a training run with helpers on {hardware} was slower than on one machine"
         remedy = f"use a faster network or equal machines; the cluster tries again after {SLOW_PAUSE_S / 3600:g} hours"
         yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)

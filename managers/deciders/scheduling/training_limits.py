@@ -14,21 +14,24 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 
 GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each sample twice at 32 simulations
-GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play
-GUEST_GPUS_MAX = 8  # that count, whatever a guest claims
+GPUS_PER_RUN = 2  # GPUs that the cluster needs for each concurrent run, so that at least half of them only play
+GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
-SHARE_S = 90.0  # of work for each machine; with much less, a helper would spend most of the run starting
+SHARE_S = 90.0  # work that justifies one more machine; with much less, a helper would mostly be starting
 
 
 def mark_silent_as_draining(state: ClusterState, silent: Collection[str]) -> ClusterState:
-    """The state with silent members marked as draining, for sizing runs: a dead machine stays a member for days."""
+    """Mark silent members as draining, so that runs are not sized for machines that may be dead."""
     lost = {node: state.members[node].model_copy(update={"draining": True}) for node in silent if node in state.members}
     return state.model_copy(update={"members": state.members | lost}) if lost else state
 
 
 def gpu_counts_per_trainer(state: ClusterState, settings: Settings) -> list[int]:
     """The number of GPUs of each machine that may train."""
-    return [min(it.gpus, GUEST_GPUS_MAX) if it.is_guest else it.gpus for it in _eligible_trainers(state, settings)]
+    return [
+        min(member.gpus, GUEST_GPUS_MAX) if member.is_guest else member.gpus
+        for member in _eligible_trainers(state, settings)
+    ]
 
 
 def gpu_trainers(state: ClusterState, settings: Settings) -> list[Member]:
@@ -55,30 +58,32 @@ def trainers_max(state: ClusterState, settings: Settings, devices: int = 1) -> i
     if settings.training.machines != "auto":
         return max(1, min(settings.training.machines, len(gpus)))
     runs = active_run_count(state, settings)
-    each = min(devices, max(gpus, default=1))
-    return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * each * runs)))
+    gpus_per_machine = min(devices, max(gpus, default=1))
+    return max(1, min(MACHINES_MAX, len(gpus), sum(gpus) // (GPUS_PER_SHARE * gpus_per_machine * runs)))
 
 
 def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s: float) -> int:
-    """How many machines should share a run by DiLoCo that would take its own node `alone_s`."""
-    most = diloco_machines_max(state, settings, job_devices_max(job.task))
-    if most == 1 or settings.training.machines != "auto":
-        return most
+    """Choose how many machines share a run by DiLoCo. Its own node alone would need `alone_s` seconds."""
+    machines_max = diloco_machines_max(state, settings, job_devices_max(job.task))
+    if machines_max == 1 or settings.training.machines != "auto":
+        return machines_max
     learner = state.learner(job.game)
     runs = active_run_count(state, settings)
     net = learner.nets.get(learner.player or "")
-    wanted = max(1, min(most, ceil(alone_s / SHARE_S)))
+    wanted = max(1, min(machines_max, ceil(alone_s / SHARE_S)))
     run_s = max(min_new_net_interval_s(state, job.game), min(alone_s, RUN_S))
     return min(wanted, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
 
 
 def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list[str]:
     """The nodes that may help with a run, the best first; the order is stable, so they can reuse their shards."""
-    busy = {it.node for it in state.jobs.active.values() if it.kind == "training"}
+    busy = {other.node for other in state.jobs.active.values() if other.kind == "training"}
     devices = job_devices_max(job.task)
-    free = [it for it in _eligible_trainers(state, settings) if it.node not in busy]
-    free.sort(key=lambda it: (-min(devices, it.gpus), it.is_guest, derive_seed(f"{job.game}/{it.node}", 0)))
-    return [it.node for it in free]
+    candidates = [member for member in _eligible_trainers(state, settings) if member.node not in busy]
+    candidates.sort(
+        key=lambda member: (-min(devices, member.gpus), member.is_guest, derive_seed(f"{job.game}/{member.node}", 0))
+    )
+    return [member.node for member in candidates]
 
 
 def active_run_count(state: ClusterState, settings: Settings) -> int:
@@ -90,5 +95,9 @@ def _eligible_trainers(state: ClusterState, settings: Settings) -> list[Member]:
     """The members that may train; those without a GPU only if a person has set the number of machines."""
     trust = TrustPolicy.from_settings(settings)
     needs_gpu = settings.training.machines == "auto"
-    found = (it for it in state.members.values() if it.cores and (it.gpus or not needs_gpu))
-    return [it for it in found if it.is_real and not it.draining and not trust.refusal_reason(it.origin, "training")]
+    candidates = (member for member in state.members.values() if member.cores and (member.gpus or not needs_gpu))
+    return [
+        member
+        for member in candidates
+        if member.is_real and not member.draining and not trust.refusal_reason(member.origin, "training")
+    ]

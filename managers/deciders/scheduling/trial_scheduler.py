@@ -22,9 +22,10 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 
 TRIAL_PRIORITY = 55  # above selfplay, below all other work of the learning loop
-TRIAL_ATTEMPTS = 6  # with their backoff they outlast the restart of a node that has the only copy of a net
-SHARES_MAX = 0.5  # of several experiments together; later ones wait
-ESTIMATE_MARGIN = 4.0  # until a trial has been timed, so that the budget does not end with many half-done trials
+TRIAL_ATTEMPTS = 6  # with backoff, this many attempts outlast the restart of a node that has a net's only copy
+SHARES_MAX = 0.5  # limit on the shares of concurrent experiments together; later ones wait
+# Factor on the planned time until a trial is measured, so that few are half done when the budget ends.
+ESTIMATE_MARGIN = 4.0
 ROUNDING = 1e-9
 OUT_OF_BUDGET = "the budget allows no further trial"
 
@@ -38,19 +39,23 @@ def decide_experiments(
         if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
             commands += [DiscardNodeTrials(experiment=experiment.id, node=node) for node in suspects]
             continue
+
         jobs = state.jobs.active_trials(experiment.id)
-        last = experiment.usage
+        last_usage = experiment.usage
         slots = cluster_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
         reading = {"busy": sum(job.status in ASSIGNED for job in jobs), "slots": 0 if state.halt else slots}
-        usage = last.advance(now).model_copy(update=reading)
+        usage = last_usage.advance(now).model_copy(update=reading)
         if end := _decide_experiment_end(state, experiment, jobs, usage, now):
             commands.append(end)
             continue
-        is_due = any(reading.values()) and now - last.at >= READING_S
-        if is_due or (usage.busy, usage.slots) != (last.busy, last.slots):
+
+        is_due = any(reading.values()) and now - last_usage.at >= READING_S
+        if is_due or (usage.busy, usage.slots) != (last_usage.busy, last_usage.slots):
             commands.append(ReportExperimentSlots(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
-        others = len(state.jobs.active_trials()) + sum(isinstance(payload, Enqueue) for payload in commands) - len(jobs)
-        vacant = _concurrent_trials_max(experiment, usage, others) - len(jobs)
+
+        new_trials = sum(isinstance(payload, Enqueue) for payload in commands)
+        other_trials = len(state.jobs.active_trials()) + new_trials - len(jobs)
+        vacant = _concurrent_trials_max(experiment, usage, other_trials) - len(jobs)
         wanted = min(vacant, _affordable_trials(experiment, jobs, usage, now))
         commands += _queue_trials(state, experiment, jobs, max(0, wanted))
     return Decision(tuple(commands))
@@ -105,19 +110,20 @@ def _decide_experiment_end(
     return None
 
 
-def _concurrent_trials_max(experiment: Experiment, usage: ExperimentSlotUsage, others: int) -> int:
-    """How many trials may be active beside the `others` of other experiments.
+def _concurrent_trials_max(experiment: Experiment, usage: ExperimentSlotUsage, other_trials: int) -> int:
+    """Return how many trials of an experiment may be active, given those of other experiments.
 
-    A fraction of a slot is saved up: one more trial starts once half of its excess is covered.
+    A quota such as 2.3 slots always runs two trials and saves up the fraction. A third starts once the savings cover
+    half of the time by which it will exceed the quota.
     """
     share = experiment.plan.share
     quota = share * usage.slots
-    whole = floor(quota + ROUNDING)
+    whole_slots = floor(quota + ROUNDING)
     saved_s = share * usage.capacity_s - usage.used_s
-    excess_s = (whole + 1 - quota) * expected_trial_s(experiment)
-    has_extra = quota - whole > ROUNDING and (saved_s >= excess_s / 2 or not (whole or experiment.results))
+    excess_s = (whole_slots + 1 - quota) * expected_trial_s(experiment)
+    has_extra = quota - whole_slots > ROUNDING and (saved_s >= excess_s / 2 or not (whole_slots or experiment.results))
     spare = usage.slots if share == 1 else max(1, usage.slots - 1)  # the loop's runs and gauntlets keep a slot
-    return min(whole + has_extra, spare - others)
+    return min(whole_slots + has_extra, spare - other_trials)
 
 
 def _affordable_trials(experiment: Experiment, jobs: Sequence[Job], usage: ExperimentSlotUsage, now: float) -> int:

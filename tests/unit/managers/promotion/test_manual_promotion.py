@@ -269,9 +269,9 @@ def test_when_the_champion_changes_meanwhile_the_net_is_not_promoted():
 
 def test_a_stored_gauntlet_that_cannot_be_read_for_a_minute_promotes_nobody():
     async def ask(desk: Desk) -> PromotionResult:
-        desk.controller._read = GauntletState().read
+        desk.controller._read_result = GauntletState().read
         asking = asyncio.create_task(desk.evaluate(A))
-        while not desk.controller._wanted:
+        while not desk.controller._missing_since:
             await desk.consensus.changed(desk.consensus.version, 0.05)
         desk.now += FETCH_S
         return await asking

@@ -60,7 +60,7 @@ async def node(name: str, root: Path, shared: Consensus, world: GauntletState) -
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
     run = NodeSession(OwnMemberFields(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
-    pipeline.promotions._read = world.read
+    pipeline.promotions._read_result = world.read
     app = Application(middlewares=[error_middleware])
     app.add_routes(build_route_defs(promote_rollback_handlers(build_facade(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._build_services() if it.name in AT_WORK]
