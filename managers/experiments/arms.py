@@ -50,22 +50,22 @@ from ringrift_core.text_normalization import normalize_keyword
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
 RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "net_version", "steps", "batch_size", "ema_decay")
-TESTABLE = tuple(key for name in RUN_SETTINGS if (key := f"training.{name}") not in UNLIMITED)
-RELEASED_DIGITS_MIN = 6  # of a digest: experiments of 0.4.0 accept fewer than the resolver
+TESTABLE = tuple(f"training.{name}" for name in RUN_SETTINGS if f"training.{name}" not in UNLIMITED)
+RELEASED_DIGITS_MIN = 6  # shortest digest prefix; experiments of 0.4.0 accept fewer digits than the resolver
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedArm:
-    """An arm with what runs for it."""
+    """An arm of an experiment, with its player and the training run that makes its net, if any."""
 
     arm: ExperimentArm
     player: TrialPlayer
-    size: str | None  # of its net
+    size: str | None  # None for a player without a net
     run: TrainingTask | None = None
 
 
 def find_net(learner: Learner, typed: str) -> NetRecord:
-    """The net that a text means; a bundled one need not be in the state yet."""
+    """Resolve the name that a user typed to a net. A bundled net need not be in the state yet."""
     nets = list_known_nets(learner)
     if bundled := bundled_net_name(nets, typed):
         return _describe_bundled_net(learner, bundled)
@@ -80,7 +80,7 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
 
 
 def _describe_bundled_net(learner: Learner, bundled: str) -> NetRecord:
-    """Its record in the state, or else one that suffices for planning."""
+    """Return a bundled net's record from the state, or else build one that suffices for planning."""
     path = expert_net_path(ConfigKey.parse(learner.game), bundled)
     sha256 = file_sha256(path) or ""
     return learner.nets.get(sha256) or NetRecord(
@@ -113,12 +113,14 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     parsed_name, effort, _options = parse_player(stand_in + search)
     if parsed_name != stand_in:
         raise InvalidArgumentError(f"{typed!r} has an invalid search; use one such as {name}:64 or {name}:0.5s")
+
     if name.startswith(LEVEL_PREFIX):
         find_level(ConfigKey.parse(learner.game), name.removeprefix(LEVEL_PREFIX))
     if name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX):
         if search and name not in NET_FREE_EVALUATORS:
             raise InvalidArgumentError(f"{name} has a fixed strength; remove {search}")
         return PlannedArm(ExperimentArm(label=name + search), TrialPlayer(built_in=name, search=search), None)
+
     search = search if effort is not None else default_search + search
     if bundled := bundled_net_name(nets, name):
         player = TrialPlayer(built_in=bundled, search=search)
@@ -145,17 +147,18 @@ def plan_training_arms(
         raise PreconditionError(
             f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some"
         )
-    named = request.parent or (learner.player or NO_PARENT)
-    parent = None if normalize_keyword(named) == NO_PARENT else find_net(learner, named)
+    parent_name = request.parent or (learner.player or NO_PARENT)
+    parent = None if normalize_keyword(parent_name) == NO_PARENT else find_net(learner, parent_name)
     base = _base_run_size(request, state, settings, game, parent)
     player = TrialPlayer(search=_default_search_suffix(request))
+
     arms = list[PlannedArm]()
     for typed in ({}, *request.variants):
         values = _parse_variant(typed, settings)
         label = format_values(values) or "the base"
         run = _build_variant_training(values, settings, learner, parent, base)
-        if twin := next((other for other in arms if other.run == run), None):
-            raise InvalidArgumentError(f"{label} would train exactly like {twin.arm.label}; choose another value")
+        if duplicate := next((other for other in arms if other.run == run), None):
+            raise InvalidArgumentError(f"{label} would train exactly like {duplicate.arm.label}; choose another value")
         size = run.size or (parent.arch if parent else FIRST_SIZE)
         arms.append(PlannedArm(ExperimentArm(label=label, settings=dict(values)), player, size, run))
     return arms
@@ -168,8 +171,11 @@ def format_values(values: Values) -> str:
 
 def _parse_variant(typed: Values, settings: Settings) -> Values:
     current = explicitly_set_values(settings)
-    keyed = {key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed}
-    patch = parse_patch(current, keyed, ())
+    # A bare name such as `steps` means `training.steps`.
+    qualified = {
+        key if "." in key or key in cluster_values(settings) else f"training.{key}": typed[key] for key in typed
+    }
+    patch = parse_patch(current, qualified, ())
     if untestable := [key for key in patch.values if key not in TESTABLE]:
         choices = ", ".join(TESTABLE)
         raise InvalidArgumentError(f"{untestable[0]} cannot be tested in a single training run; use {choices}")
@@ -185,7 +191,7 @@ def _parse_variant(typed: Values, settings: Settings) -> Values:
 def _base_run_size(
     request: ExperimentRequest, state: ClusterState, settings: Settings, game: str, parent: NetRecord | None
 ) -> StepsAndBatch:
-    """The steps and batch in the request, else in the settings, else in the loop's latest run."""
+    """Take the base's steps and batch from the request, else from the settings, else from the loop's latest run."""
     training = settings.training
     latest = StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
@@ -208,10 +214,12 @@ def _build_variant_training(
         steps = max(1, round(base.steps * base.batch / batch))
     else:
         steps = training.steps if "training.steps" in values else base.steps
+
     size: str | None = None
     if parent is None:
         current = learner.nets.get(learner.player or "")
-        size = training.size if training.size != "auto" else current.arch if current else FIRST_SIZE
+        default_size = current.arch if current else FIRST_SIZE
+        size = default_size if training.size == "auto" else training.size
     elif "training.size" in values and training.size != parent.arch:
         size = training.size
         old = NetArch.parse(parent.arch)
@@ -221,6 +229,7 @@ def _build_variant_training(
                 f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "
                 f"`{NO_PARENT}` to train all nets from random weights"
             )
+
     try:
         # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
         run = StepsAndBatch(steps, batch)

@@ -12,7 +12,8 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_patch import cluster_values
 
 RUN_FIELDS = {"batch_size": "batch", "ema_decay": "ema"}  # where a run's field is not named like its setting
-TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})  # a run does not show if they were auto
+# The loop may choose these settings, and a run does not show whether it did.
+TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})
 
 
 def read_base_values(state: ClusterState, experiment: Experiment) -> dict[str, SettingValue]:

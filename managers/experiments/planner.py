@@ -21,27 +21,31 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.names import EXPERT, EXPERT_V2, parse_player
 
-CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
-DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
-SEARCH_S = 2e-5  # per simulation, without the net
+# The time to start a process, or a run in it.
+CPU_START_S = 5.0
+GPU_START_S = 30.0
+# Searched decisions per game, and the exponent by which they grow with the number of cells.
+DECISIONS = (63.0, NET_GAME[1])
+SEARCH_S = 2e-5  # time per simulation, without the net
 # Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
 CPU_PLAY_PER_S = 5e10
 GPU_PLAY_PER_S = 1e13
 GPU_TRAIN_PER_S = 3e12
 GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
 SEEDS = 8
-SEED_GAMES = 400  # their noise is then about as large as that between seeds
+SEED_GAMES = 400  # games per seed; their noise is then about as large as that between seeds
 MATCH_GAMES = 1000
-MATCH_TRIALS_MIN = 4  # so that a share of less than one slot can be kept by pausing between them
-MATCH_TRIAL_S = 120.0  # little is lost with a machine, and starting the process costs little
-PLANNED_SHARE = 0.8  # of a budget; the rest covers lost trials and errors of the estimate
-BUDGET_FACTOR, BUDGET_MIN_S = 8.0, 3600.0  # without a given budget: times the estimate, and at least
+MATCH_TRIALS_MIN = 4  # with several trials, pauses between them can keep a share of less than one slot
+MATCH_TRIAL_S = 120.0  # target length of a trial: little is lost with a machine, and starting costs little
+PLANNED_SHARE = 0.8  # share of a budget that is planned; the rest covers lost trials and errors of the estimate
+BUDGET_FACTOR = 8.0  # the default budget is this multiple of the estimate
+BUDGET_MIN_S = 3600.0  # smallest default budget
 ESTIMATE_MAX_S = 1e10
 
 
 @dataclass(frozen=True, slots=True)
 class TrialCostModel:
-    """The speed of one slot; `speed` is that of the loop's own runs with a net of `loop_size`."""
+    """Estimates how long work takes on one slot. `speed` was measured in the loop's runs, at size `loop_size`."""
 
     game: str
     on_gpu: bool
@@ -54,7 +58,7 @@ class TrialCostModel:
         return GPU_START_S if self.on_gpu else CPU_START_S
 
     def decision_s(self, size: str | None, effort: float) -> float:
-        """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
+        """Estimate the seconds per decision. `effort` is a number of simulations if it is an int, else seconds."""
         if not isinstance(effort, int):
             return effort
         cost = 0.0 if size is None else inference_multiplications(self.game, size)
@@ -81,15 +85,17 @@ class TrialCostModel:
 def plan_experiment(
     request: ExperimentRequest, state: ClusterState, settings: Settings, unfit: Collection[str] = ()
 ) -> ExperimentPlan:
-    """The plan for a request; InvalidArgumentError or ConfigError says what is wrong with it."""
+    """Plan the experiment that a request asks for. Raise InvalidArgumentError or ConfigError if it is invalid."""
     if bool(request.variants) == bool(request.players):
         raise InvalidArgumentError("give either the settings of variants to train, or the players of a match")
     key = ConfigKey.parse_typed(request.game or (settings.active_games or settings.games)[0])
     game = str(key)
-    learner = state.learner(str(key))
+    learner = state.learner(game)
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
     if any(arm.player.built_in == EXPERT_V2 for arm in arms):  # a node of 0.4.0 would take the name for a file
         require_schema(state.schema_version, 3, f"an experiment with {EXPERT_V2}")
+
+    # Estimate the cost, and fit the number of trials and games to the budget.
     on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
     current = learner.nets.get(learner.player or "")
     speed = LearningLoopTuner(settings).learning_speeds(state).get(game)
@@ -98,12 +104,14 @@ def plan_experiment(
     plan_size = _plan_seeds_and_blocks if request.variants else _plan_trials_and_blocks
     trials, blocks = plan_size(request, key.players, fixed_s, block_s)
     trial_s = fixed_s + blocks * block_s
-    if trials * trial_s > (limit_s := request.budget_s or ESTIMATE_MAX_S):
+    limit_s = request.budget_s or ESTIMATE_MAX_S
+    if trials * trial_s > limit_s:
         needed, limit = (format_cost(seconds, "GPU" if on_gpu else "core") for seconds in (trials * trial_s, limit_s))
         raise InvalidArgumentError(
             f"this experiment needs about {needed}, but its budget is {limit}; raise the budget, or choose fewer "
             "seeds, steps, games or simulations"
         )
+
     design = TrialDesign(
         game=game,
         players=tuple(arm.player for arm in arms),
@@ -130,14 +138,14 @@ def format_cost(seconds: float, unit: str) -> str:
 
 
 def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:
-    """The seconds of a trial before its games, and for each block of games."""
+    """Estimate a trial's seconds before its first game, and its seconds per block of games."""
     runs_s = sum(model.training_s(arm.run, arm.size) for arm in arms if arm.run and arm.size)
     decisions_s = [model.decision_s(arm.size, parse_player(EXPERT + arm.player.search)[1] or 0) for arm in arms]
     return model.startup_s + runs_s, model.game_block_s(decisions_s, players)
 
 
 def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: float, block_s: float) -> tuple[int, int]:
-    """Seeds, and blocks for each. A budget buys seeds, and then as many games as fit."""
+    """Choose the number of seeds and the blocks per seed. A budget buys seeds first, then as many games as fit."""
     blocks = ceil((request.games or SEED_GAMES) / players)
     if request.budget_s is None:
         return request.seeds or SEEDS, blocks
@@ -153,13 +161,16 @@ def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: fl
 def _plan_trials_and_blocks(
     request: ExperimentRequest, players: int, fixed_s: float, block_s: float
 ) -> tuple[int, int]:
+    """Choose the number of trials of a match, and the blocks per trial."""
 
     def count_trials(total_s: float) -> int:
         return min(TRIALS_MAX, max(MATCH_TRIALS_MIN, round(total_s / MATCH_TRIAL_S)))
 
     if request.games is None and request.budget_s is not None:
-        trials = count_trials(planned_s := PLANNED_SHARE * request.budget_s)
-        return trials, min(GAMES_MAX // players // trials, max(1, int((planned_s / trials - fixed_s) / block_s)))
+        planned_s = PLANNED_SHARE * request.budget_s
+        trials = count_trials(planned_s)
+        affordable_blocks = max(1, int((planned_s / trials - fixed_s) / block_s))
+        return trials, min(GAMES_MAX // players // trials, affordable_blocks)
     blocks = ceil((request.games or MATCH_GAMES) / players)
     trials = min(blocks, count_trials(blocks * block_s))
     return trials, ceil(blocks / trials)

@@ -39,8 +39,9 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
     variants = tuple(
         _add_base(_build_variant_report(experiment, number), base, changed) for number in range(1, len(plan.arms))
     )
-    better = [variant for variant in variants if variant.verdict == "better"]
-    winner = max(better, key=lambda variant: variant.wins, default=None)
+    better_variants = [variant for variant in variants if variant.verdict == "better"]
+    winner = max(better_variants, key=lambda variant: variant.wins, default=None)
+
     used_share = usage.used_s / usage.capacity_s if usage.capacity_s else 0.0
     used, budget = (format_cost(seconds, plan.slot_unit_name) for seconds in (usage.used_s, plan.budget_s))
     is_running = experiment.is_running
@@ -79,10 +80,12 @@ def _build_variant_report(experiment: Experiment, number: int) -> VariantReport:
     matches = [outcome.counts[number - 1] for outcome in outcomes]
     if not matches:
         return VariantReport(number=number, **dict(arms[number]), text=f"{label}: no games have finished.")
+
     if experiment.plan.design.runs:
         comparison = compare_across_seeds(matches, len(arms) - 1)
     else:
         comparison = compare_players([sum(column) for column in zip(*matches, strict=True)], len(arms) - 1)
+
     text = comparison.describe(label, arms[0].label)
     if experiment.status not in WITH_VERDICT:
         text = f"{label}, preliminary: {comparison.difference_text}."
@@ -147,6 +150,7 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan, base_values: Value
             yield "Equal simulations favour the larger net; set seconds per decision to compare at equal time."
     else:
         yield f"Each player plays {design.trials * games:,} games of {design.game} against {plan.arms[0].label}."
+
     estimate = format_cost(design.trials * plan.trial_s, plan.slot_unit_name)
     budget = format_cost(plan.budget_s, plan.slot_unit_name)
     yield f"Estimated cost: {estimate} (budget: {budget}), on up to {plan.share:.0%} of the cluster."
@@ -155,8 +159,10 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan, base_values: Value
 
 def _format_completed_count(experiment: Experiment) -> str:
     design = experiment.plan.design
-    each, noun = (1, "seeds") if design.runs else (design.blocks * ConfigKey.parse(design.game).players, "games")
-    return f"{len(experiment.results) * each:,} of {design.trials * each:,} {noun}"
+    if design.runs:
+        return f"{len(experiment.results):,} of {design.trials:,} seeds"
+    games_per_trial = design.blocks * ConfigKey.parse(design.game).players
+    return f"{len(experiment.results) * games_per_trial:,} of {design.trials * games_per_trial:,} games"
 
 
 def _describe_progress(state: ClusterState, experiment: Experiment) -> str:
@@ -182,12 +188,12 @@ def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
 
 
 def _describe_verdict(experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None) -> str:
-    done = _format_completed_count(experiment)
+    progress = _format_completed_count(experiment)
     if experiment.status is ExperimentStatus.CANCELLED:
-        return f"Cancelled after {done}, without a verdict."
-    early = f" Stopped after {done}: {experiment.reason}." if experiment.reason else ""
+        return f"Cancelled after {progress}, without a verdict."
+    stop_note = f" Stopped after {progress}: {experiment.reason}." if experiment.reason else ""
     if not experiment.results:
-        return f"No verdict.{early}"
+        return f"No verdict.{stop_note}"
     if len(variants) == 1:
-        return variants[0].text + early
-    return (f"Winner: {winner.text}" if winner else "No variant was shown to be better than the base.") + early
+        return variants[0].text + stop_note
+    return (f"Winner: {winner.text}" if winner else "No variant was shown to be better than the base.") + stop_note

@@ -50,13 +50,14 @@ class VariantReport(StateRecord):
     label: str
     settings: dict[str, SettingValue]
     text: str
-    verdict: Literal["better", "worse", "undecided"] = "undecided"  # until the experiment has ended by itself
+    # Stays undecided until the experiment has ended by itself.
+    verdict: Literal["better", "worse", "undecided"] = "undecided"
     games: int = 0
     wins: int = 0
     elo: float | None = None
     low: float | None = None
     high: float | None = None
-    diverged: int = 0  # seeds; their games count as lost
+    diverged: int = 0  # number of seeds whose training diverged; their games count as lost
     base_settings: dict[str, SettingValue] = Field(default_factory=dict)  # the base's values of `settings`
     outdated: bool = False  # adopting it would replace a value that it was not compared with
 
@@ -68,7 +69,7 @@ class TrialReport(StateRecord):
     job: str
     node: str
     took_s: float
-    games: int  # of each variant
+    games: int  # games per variant
     wins: tuple[int, ...]  # by variant
 
 
@@ -88,11 +89,11 @@ class ExperimentReport(StateRecord):
     variants: tuple[VariantReport, ...]
     winner: int | None  # the best of the variants that are better than the base
     adopted: int | None  # the variant whose settings are in force
-    detectable_elo: float  # with 80 % probability, if all planned trials run
+    detectable_elo: float  # smallest difference that is found with 80 % probability, if all planned trials run
     trials_planned: int
     trials: tuple[TrialReport, ...]
     jobs: tuple[str, ...]  # queued or running
-    unit: Literal["GPU", "core"]  # whose seconds the next three count
+    unit: Literal["GPU", "core"]  # the next three fields are in GPU-seconds or core-seconds
     estimated_s: float
     budget_s: float
     used_s: float

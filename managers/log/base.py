@@ -18,7 +18,7 @@ R_co = TypeVar("R_co", covariant=True)
 Listener = Callable[[S, S, R], None]
 RecordListener = Callable[[int, bytes], None]
 SnapshotListener = Callable[[int, S, S], None]
-LISTENERS_MAX = 16  # of each kind; they run on the event loop's thread after every record
+LISTENERS_MAX = 16  # limit for each kind of listener, since they run on the event loop after every record
 
 
 class StateMachineProtocol(Protocol[S, R_co]):
@@ -47,7 +47,7 @@ class ConsensusBase(Generic[S, R]):
         self._listeners: list[Listener[S, R]] = []
         self._record_listeners: list[RecordListener] = []
         self._snapshot_listeners: list[SnapshotListener[S]] = []
-        self._step = asyncio.Event()  # set, and replaced, whenever the version has gone up
+        self._version_changed = asyncio.Event()  # set, and replaced, whenever the version has gone up
 
     @property
     def state(self) -> S:
@@ -86,7 +86,7 @@ class ConsensusBase(Generic[S, R]):
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while self._version <= version:
-                    await self._step.wait()
+                    await self._version_changed.wait()
         return self._version
 
     def _set_initial_state(self, state: S, version: int) -> None:
@@ -114,8 +114,8 @@ class ConsensusBase(Generic[S, R]):
 
     def _wake_waiters(self) -> None:
         """Wake the waiters in `changed`, which then check the version again."""
-        self._step.set()
-        self._step = asyncio.Event()
+        self._version_changed.set()
+        self._version_changed = asyncio.Event()
 
 
 def _add_listener(listeners: list[T], listener: T) -> None:

@@ -80,11 +80,11 @@ class DiskFile:
 
     def write(self, offset: int, content: bytes) -> None:
         """Write all of it at an offset."""
-        left = memoryview(content)
-        while left:
-            done = os.pwrite(self._handle, left, offset)
-            left = left[done:]
-            offset = offset + done
+        remaining = memoryview(content)
+        while remaining:
+            written_bytes = os.pwrite(self._handle, remaining, offset)
+            remaining = remaining[written_bytes:]
+            offset += written_bytes
 
     def truncate(self, size: int) -> None:
         """Cut the file to a size in bytes."""
@@ -120,6 +120,7 @@ class DiskFolder:
             raise StorageError(
                 f"{self._folder}: cannot be written ({error.strerror}); choose a folder that this user may write to"
             ) from error
+
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
@@ -132,7 +133,9 @@ class DiskFolder:
             raise FolderInUseError(
                 f"{self._folder}: {holder} is using the log in this folder: stop it, or choose another folder"
             ) from None
-        with suppress(OSError):  # it is for messages only; a full disk must not keep the node from starting
+
+        # Record the holder for error messages. A full disk must not keep the node from starting.
+        with suppress(OSError):
             os.ftruncate(lock, 0)
             os.pwrite(lock, f"{os.getpid()} {platform.node()}\n".encode(), 0)
         self._lock = lock

@@ -17,17 +17,17 @@ from managers.log.log_recovery import LOG, SNAPSHOT, file_name, parse_file_numbe
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMP_PREFIX
 
-SLICE_BYTES = 4 << 20  # of a snapshot, written and flushed in one step
-FILES_MAX = 64  # log files since the snapshot; every start adds one
+SLICE_BYTES = 4 << 20  # a snapshot is written and flushed in steps of this size
+FILES_MAX = 64  # a snapshot is due after this many log files; every start adds one
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
     """What a log held when it was opened."""
 
-    number: int  # of the last record that the snapshot contains, 0 without one
+    number: int  # number of the last record in the snapshot, or 0 without a snapshot
     snapshot: bytes | None
-    records: tuple[bytes, ...]  # those after it, in order
+    records: tuple[bytes, ...]  # the records after the snapshot, in order
     damaged: tuple[str, ...]  # newer snapshots that cannot be read; an older one and its records replace them
 
 
@@ -52,7 +52,7 @@ class DurableLog:
         self._last = 0
         self._snapshot = 0  # number of the newest snapshot that is known to be readable
         self._firsts: list[int] = []  # number of the first record of each log file
-        self._bytes = 0  # of frames since the snapshot
+        self._bytes = 0  # bytes that were appended since the snapshot
         self._damaged = False
         self._schema = log_format.VERSION
 
@@ -67,10 +67,10 @@ class DurableLog:
         return self._last
 
     def recover(self) -> RecoveredLog:
-        """Open the log and read it back; an incomplete last write, which was never acknowledged, is cut off.
+        """Open the log and read it back. An incomplete last write, which was never acknowledged, is cut off.
 
-        StorageError when another process uses the log, when acknowledged records are damaged, or when the disk fails;
-        the folder is then left as it is.
+        Raises StorageError if another process uses the log, if acknowledged records are damaged, or if the disk fails.
+        The folder is then left as it is.
         """
         assert self._segment is None
         self._files.lock()
@@ -82,10 +82,10 @@ class DurableLog:
             raise
 
     def append(self, bodies: Sequence[bytes]) -> int:
-        """Make records durable, all or none, by one write and one fsync; return the number of the last.
+        """Make records durable, all or none, by one write and one fsync. Return the number of the last.
 
-        InvalidArgumentError when they are too large. StorageError when the write failed: they are not in the log and
-        never will be. StorageError when the fsync failed: they may be in the log or not, and the log accepts nothing
+        Raises InvalidArgumentError if they are too large, and StorageError if the disk fails. After a failed write they
+        are not in the log and never will be. After a failed fsync they may or may not be, and the log accepts nothing
         more until it is opened again.
         """
         segment = self._current_segment()
@@ -94,6 +94,7 @@ class DurableLog:
             raise StorageError(
                 f"{self._files.where}: the log is full because no snapshot could be written; check the disk"
             )
+
         with self._as_storage_errors():
             try:
                 segment.file.write(segment.end, frame)
@@ -101,6 +102,7 @@ class DurableLog:
                 self._undo_failed_write(segment)
                 raise
             self._sync(segment.file.sync)
+
         segment.end += len(frame)
         self._bytes += len(frame)
         self._last += len(bodies)
@@ -118,9 +120,9 @@ class DurableLog:
 
     def wants_compaction(self, records: int, size_bytes: int) -> bool:
         """Whether a snapshot is due: enough records, bytes or log files since the last one, or a damaged newer one."""
-        files = len([first for first in self._firsts if first > self._snapshot])
-        due = self._last - self._snapshot >= records or self._bytes >= size_bytes
-        return self._last > self._snapshot and (due or files > FILES_MAX or self._damaged)
+        file_count = len([first for first in self._firsts if first > self._snapshot])
+        is_large = self._last - self._snapshot >= records or self._bytes >= size_bytes
+        return self._last > self._snapshot and (is_large or file_count > FILES_MAX or self._damaged)
 
     def compact(self, state: bytes) -> None:
         """Write a snapshot of the state after the last record and delete older files; see `compaction`."""
@@ -135,7 +137,7 @@ class DurableLog:
         """
         segment = self._current_segment()
         assert self._snapshot < number <= self._last
-        before = self._bytes
+        compacted_bytes = self._bytes
         with self._as_storage_errors():
             if segment.end > log_format.HEADER_BYTES:
                 self._start_segment()
@@ -145,10 +147,12 @@ class DurableLog:
             file = self._create_temp_file(file_name(SNAPSHOT, number))
             yield from self._write_atomically(file, file_name(SNAPSHOT, number), content)
             self._close_file(file)
+
+        # Read the snapshot back before deleting what it replaces.
         log_recovery.read_snapshot(self._files, number)
         previous = self._snapshot
         self._snapshot = number
-        self._bytes -= before
+        self._bytes -= compacted_bytes
         self._damaged = False
         self._delete_old_files(previous)
 
@@ -176,7 +180,10 @@ class DurableLog:
             self._unusable_reason = ""
             self._start_segment()
             return RecoveredLog(0, None, (), ())
-        self._last, self._snapshot, self._firsts = stored.tail.content.last_number, stored.number, list(stored.firsts)
+
+        self._last = stored.tail.content.last_number
+        self._snapshot = stored.number
+        self._firsts = list(stored.firsts)
         self._bytes = sum(map(len, stored.records))
         self._damaged = bool(stored.damaged)
         self._schema = stored.tail.content.version
@@ -246,8 +253,8 @@ class DurableLog:
     def _delete_old_files(self, previous: int) -> None:
         """Delete files that neither the newest snapshot nor the previous one needs."""
         logs = self._firsts
-        gone = {first for first, successor in pairwise(logs) if successor <= previous + 1}
-        self._firsts = [first for first in logs if first not in gone]
+        obsolete = {first for first, successor in pairwise(logs) if successor <= previous + 1}
+        self._firsts = [first for first in logs if first not in obsolete]
         with suppress(OSError):  # leftover files do no harm; the next compaction tries again
             names = self._files.names()
             for number in parse_file_numbers(names, SNAPSHOT):

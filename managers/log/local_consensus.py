@@ -77,7 +77,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         self._writer = ThreadPoolExecutor(1, "log-writer")
         self._tasks = asyncio.TaskGroup()
         self._compaction: Generator[None, None, None] | None = None
-        self._compact_from = 0  # the version from which on a snapshot is tried (again)
+        self._compact_from = 0  # no snapshot is attempted before this version
 
     @property
     def leader_term(self) -> int:
@@ -105,6 +105,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
             raise BusyError(
                 f"the disk is falling behind: {len(self._waiting)} changes are waiting to be written; try again"
             )
+
         proposal = PendingCommand[R](body, asyncio.get_running_loop().create_future())
         self._waiting.append(proposal)
         self._work.set()
@@ -133,7 +134,10 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.close_timeout_s):
-                    await self._tasks.__aexit__(*((kind, error, trace) if cancelled else (None, None, None)))
+                    if cancelled:
+                        await self._tasks.__aexit__(kind, error, trace)
+                    else:
+                        await self._tasks.__aexit__(None, None, None)
         finally:
             _fail_proposals(self._waiting, "the log was closed before the change could be written")
             self._waiting.clear()
@@ -169,7 +173,8 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         try:
             if self._log is not None:
                 self._writing_since = asyncio.get_running_loop().time()
-                await self._run_in_writer(partial(_append_commands, self._log, [it.command for it in batch]))
+                commands = [proposal.command for proposal in batch]
+                await self._run_in_writer(partial(_append_commands, self._log, commands))
             self._write_error = ""
         except StorageError as error:
             self._write_error = str(error)
@@ -180,6 +185,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
             raise
         finally:
             self._writing_since = None
+
         try:
             for proposal in batch:
                 result = self._apply(proposal.command)
@@ -215,6 +221,7 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
         recovered = log.recover()
         for text in recovered.damaged:
             LOGGER.error("%s; the previous snapshot and its records were read instead", text)
+
         state = self._machine.initial() if recovered.snapshot is None else self._machine.load(recovered.snapshot)
         first_read = len(recovered.records) - READ_BACK_MAX
         for index, command in enumerate(recovered.records):

@@ -13,7 +13,7 @@ from hashlib import blake2b
 from managers.state.schema_header import SCHEMA_NEWEST
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 
-VERSION = 1  # of snapshots; that of a log file is the state schema that a reader of the log must support
+VERSION = 1  # format version of snapshots; a log file's version is the state schema that its reader must support
 LOG_MAGIC = b"RINGLOG\n"
 SNAPSHOT_MAGIC = b"RINGSNP\n"
 HEADER = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
@@ -21,12 +21,12 @@ FRAME_MAGIC = b"\xf1RRF"
 FRAME = struct.Struct("<4sIIQ8s")  # magic, records, payload bytes, number of the first record, payload checksum
 LENGTH = struct.Struct("<I")  # before each record of a payload
 SIZE = struct.Struct("<Q8s")  # payload bytes of a snapshot, their checksum
-OFFSET = struct.Struct("<Q")  # of a frame in its file; part of the checksum, not stored
+OFFSET = struct.Struct("<Q")  # a frame's offset in its file, which is checksummed but not stored
 SALT_BYTES = 16
 CHECKSUM_BYTES = 8  # damage goes unnoticed once in 2^64 cases
 RECORD_BYTES_MAX = 1 << 20  # a record is a command; bulk data is sent as blobs
-FRAME_BYTES_MAX = 4 << 20  # of payload; bounds how much one fsync has to write
-LOG_BYTES_MAX = 1 << 28  # of one log file; it is read into memory as a whole
+FRAME_BYTES_MAX = 4 << 20  # largest payload of a frame, which bounds how much one fsync has to write
+LOG_BYTES_MAX = 1 << 28  # largest log file, since each is read into memory as a whole
 SNAPSHOT_BYTES_MAX = 1 << 28
 HEADER_BYTES = HEADER.size + CHECKSUM_BYTES
 FRAME_HEADER_BYTES = FRAME.size + CHECKSUM_BYTES
@@ -124,7 +124,8 @@ def decode_log(content: bytes, first: int, name: str) -> DecodedLogFile:
         frames.append(frame)
         number = frame.last_number + 1
         at = frame.end
-    return DecodedLogFile(first, salt, tuple(frames), next(_find_frame_headers(content, salt, at + 1), None), version)
+    frame_after_damage = next(_find_frame_headers(content, salt, at + 1), None)
+    return DecodedLogFile(first, salt, tuple(frames), frame_after_damage, version)
 
 
 def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tuple[bytes, int]:
@@ -133,16 +134,17 @@ def _decode_header(content: bytes, magic: bytes, number: int, name: str) -> tupl
     digest = content[HEADER.size : HEADER_BYTES]
     if len(content) < HEADER_BYTES or not content.startswith(magic) or digest != _checksum(b"", fields):
         raise StorageError(f"{name}: damaged, or not a file of this log; {REPAIR_HINT}")
-    _, version, salt, stored = HEADER.unpack(fields)
+    _, version, salt, stored_number = HEADER.unpack(fields)
     newest = SCHEMA_NEWEST if magic == LOG_MAGIC else VERSION
     if not 1 <= version <= newest:
         raise StorageError(
             f"{name} has format version {version}, but this program reads version {newest}: use the program "
             "that wrote it"
         )
-    if stored != number:
+    if stored_number != number:
         raise StorageError(
-            f"{name} was written for record {stored} of the log, but its name gives another number; {REPAIR_HINT}"
+            f"{name} was written for record {stored_number} of the log, but its name gives another number; "
+            f"{REPAIR_HINT}"
         )
     return bytes(salt), version
 
@@ -155,6 +157,7 @@ def _decode_frame(content: bytes, salt: bytes, at: int) -> LogFrame | None:
     payload = content[start : start + size]
     if len(payload) != size or _checksum(salt, payload) != digest:
         return None
+
     records = []
     cursor = 0
     for _ in range(count):

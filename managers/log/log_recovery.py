@@ -32,9 +32,9 @@ class LastSegment:
 class LogFolderContent:
     """The content of a log folder."""
 
-    number: int  # of the last record that the snapshot contains, 0 without one
+    number: int  # number of the last record in the snapshot, or 0 without a snapshot
     snapshot: bytes | None
-    records: tuple[bytes, ...]  # those after it
+    records: tuple[bytes, ...]  # the records after the snapshot
     damaged: tuple[str, ...]  # newer snapshots that cannot be read; no record is lost by that
     firsts: tuple[int, ...]  # number of the first record of each log file
     tail: LastSegment
@@ -47,7 +47,8 @@ def file_name(kind: str, number: int) -> str:
 
 def parse_file_numbers(names: Iterable[str], kind: str) -> list[int]:
     """The numbers in the names of a kind of files, ascending; other files are ignored."""
-    return sorted(int(match[2]) for name in names if (match := NAME.fullmatch(name)) and match[1] == kind)
+    matches = (NAME.fullmatch(name) for name in names)
+    return sorted(int(match[2]) for match in matches if match and match[1] == kind)
 
 
 def read_snapshot(files: LogFolderProtocol, number: int) -> bytes:
@@ -58,17 +59,20 @@ def read_snapshot(files: LogFolderProtocol, number: int) -> bytes:
 
 
 def read_log_folder(files: LogFolderProtocol) -> LogFolderContent | None:
-    """Read all acknowledged records; None in a folder without a log, StorageError when some of them are damaged."""
+    """Read all acknowledged records. Return None if there is no log, and raise StorageError if it is damaged."""
     names = files.names()
     firsts = parse_file_numbers(names, LOG)
     snapshots = parse_file_numbers(names, SNAPSHOT)
     if not firsts and not snapshots:
         return None
+
+    # Begin with the log file that holds the first record after the snapshot.
     number, snapshot, damaged = _read_newest_snapshot(files, snapshots)
     start = max((first for first in firsts if first <= number + 1), default=None)
     if start is None:
         missing = "; ".join([f"{files.where}: no log file contains record {number + 1}", *damaged, REPAIR_HINT])
         raise StorageError(missing)
+
     records: list[bytes] = []
     chain = [first for first in firsts if first >= start]
     for first, successor in pairwise(chain):

@@ -16,7 +16,7 @@ from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.refusals import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 
-SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
+SMALL_CLUSTER_MAX = 12  # up to this many nodes, all read each other's lists of files
 
 
 def snapshot_format_name(schema_version: int) -> str:
@@ -70,7 +70,7 @@ class CommandResult(StateRecord):
     """The result of applying a command."""
 
     accepted: bool
-    seq: Count  # of the state after the command
+    seq: Count  # the state's seq after the command
     reason: Text = ""  # why it was refused, for people; the state stores only `refusal`
     refusal: CommandRefusal | None = field_added_in_schema(2, None)  # None too if rejected before reaching the log
     job: Name | None = None  # the job that it queued
@@ -88,7 +88,7 @@ class ClusterState(StateRecord):
     """The replicated state: the same on every node that has applied the same commands."""
 
     form: str = snapshot_format_name(SCHEMA_NEWEST)
-    seq: Count = 0  # accepted commands: fences, epochs and reigns are seqs
+    seq: Count = 0  # number of accepted commands; fences, epochs and reigns are values of it
     cluster_id: ClusterId | Literal[""] = ""  # "": not assigned yet
     now: Time = 0.0  # the latest time that an accepted command carried
     jobs: JobTable = JobTable()
@@ -98,17 +98,22 @@ class ClusterState(StateRecord):
     voters: tuple[Name, ...] = ()  # members that should vote in the consensus; none in a cluster of one
     halt: Halt | None = None
     settings: ClusterSettings | None = field_added_in_schema(2, None)  # None: not seeded, so each node uses its own
-    answered: dict[str, ClientLastResult] = Field(default_factory=dict)  # by client
+    # The latest result of each client, to recognize retries.
+    answered: dict[str, ClientLastResult] = Field(default_factory=dict)
     invitations: dict[str, GuestInvitation] = field_added_in_schema(2, {})
     view_tokens: dict[str, ViewToken] = field_added_in_schema(2, {})
     admin_token: AdminTokenRecord | None = field_added_in_schema(2, None)
-    former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})  # those whose games are counted
-    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())  # schema 1 guests, perhaps in fact invited
+    # The origins of former members whose games are still counted.
+    former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})
+    # Guests from schema 1 that count as rented, but may have been invited.
+    unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())
     experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
     withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
-    last_rental_at: Time | None = field_added_in_schema(3, None)  # of the latest order; older ledgers are incomplete
-    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})  # private to schema1/; never written
-    schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})  # likewise
+    # When a machine was last ordered; a ledger from before then is incomplete.
+    last_rental_at: Time | None = field_added_in_schema(3, None)
+    # These two fields are private to schema1/ and are never written.
+    schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})
+    schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})
 
     @property
     def common_search_version(self) -> int:
@@ -129,7 +134,7 @@ class ClusterState(StateRecord):
         return self.former_members.get(node, default) if record is None else record.origin
 
     def is_guest(self, node: str) -> bool:
-        """Whether a node must be treated as a guest, as an unknown one must."""
+        """Whether a node must be treated as a guest. This includes unknown nodes."""
         return self.origin(node) is not NodeTrustOrigin.OWN
 
     def is_known_guest(self, node: str) -> bool:

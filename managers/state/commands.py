@@ -36,7 +36,7 @@ from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 
-VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
+VERSION = 1  # default version of a command, which names the schema that it is encoded in
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
 
 
@@ -86,11 +86,12 @@ class Complete(StateRecord):
     job: Name
     fence: Count
     outcome: JobOutcome
-    curve: LossCurve = field_added_in_schema(2, ())  # of a run; not in the outcome, which thousands of jobs keep
+    # A run's losses; they are kept out of the outcome, which the state stores for thousands of jobs.
+    curve: LossCurve = field_added_in_schema(2, ())
 
 
 class Fail(StateRecord):
-    """Report that the job has failed; `retry_after_s` None: another attempt would not help."""
+    """Report that the job has failed. `retry_after_s` is None if another attempt would not help."""
 
     kind: Literal["fail"] = "fail"
     job: Name
@@ -98,7 +99,8 @@ class Fail(StateRecord):
     reason: Text
     retry_after_s: Annotated[float, Field(ge=0, le=1e6)] | None = 5.0
     cause: ReportedCause | None = field_added_in_schema(2, None)
-    available: SelfplayCount | None = field_added_in_schema(2, None)  # all that a run lacking games can read
+    # If a run failed for lack of games, the games that it could read.
+    available: SelfplayCount | None = field_added_in_schema(2, None)
 
 
 class RequeueJob(StateRecord):
@@ -260,7 +262,7 @@ class TakeRole(StateRecord):
     node: Name
     session: Count
     lease_s: Annotated[float, Field(gt=0, le=86_400)]
-    term: Count = 0  # of the election that the node won; it overrides leases from earlier terms
+    term: Count = 0  # the election term that the node won; it overrides leases from earlier terms
 
 
 class YieldRole(StateRecord):
@@ -273,7 +275,7 @@ class YieldRole(StateRecord):
 
 
 class SetVoters(StateRecord):
-    """Set which members should vote in the consensus; none: a cluster of one."""
+    """Set which members should vote in the consensus. The list is empty in a cluster of one."""
 
     kind: Literal["set_voters"] = "set_voters"
     voters: Annotated[tuple[Name, ...], Field(max_length=7)]
@@ -487,7 +489,7 @@ class CommandEnvelope(StateRecord):
     client: Name
     sequence: Annotated[int, Field(ge=1, lt=1 << 62)]
     at: Annotated[Time, Field(lt=AT_MAX)]
-    epoch: Count | None = None  # of the leadership that decided this; the command is refused in any other epoch
+    epoch: Count | None = None  # the leadership that decided this command, which is refused in any other epoch
     body: CommandPayload
 
 
@@ -495,10 +497,10 @@ _COMMAND = TypeAdapter(CommandEnvelope)
 
 
 def encode(command: CommandEnvelope) -> bytes:
-    """Encode a command as JSON, as it is; versioned_codec.py converts between versions."""
+    """Encode a command as JSON without converting it. versioned_codec.py converts between versions."""
     return command.model_dump_json().encode()
 
 
 def decode(content: bytes) -> CommandEnvelope:
-    """Decode a command; pydantic's ValidationError, a ValueError, when the bytes hold no valid one."""
+    """Decode a command. Invalid bytes raise pydantic's ValidationError, which is a ValueError."""
     return _COMMAND.validate_json(content)

@@ -37,11 +37,12 @@ class ExclusiveRole:
     def other_holder(self) -> str | None:
         """The other node that has the role now; None if there is none."""
         lease = self.lease
-        is_other = lease is not None and lease.node != self._node and lease.until > self._clock()
-        return lease.node if lease is not None and is_other else None
+        if lease is None or lease.node == self._node or lease.until <= self._clock():
+            return None
+        return lease.node
 
     async def acquire(self) -> str:
-        """Take the role, or renew its lease when that is due; returns why this node does not get it, "" if it does."""
+        """Take the role, or renew its lease if that is due. Return the reason for a failure, or "" on success."""
         lease = self.lease
         now = self._clock()
         is_own = lease is not None and (lease.node, lease.session) == (self._node, self._session)
@@ -51,7 +52,7 @@ class ExclusiveRole:
         return await self._try_write(claim)
 
     async def release(self) -> None:
-        """Let another node have the role before the lease ends; if that cannot be written, it waits for the end."""
+        """Give up the role. If that cannot be written, other nodes have to wait until the lease ends."""
         await self._try_write(YieldRole(role=self._name, node=self._node, session=self._session))
 
     async def _try_write(self, payload: CommandPayload) -> str:

@@ -14,9 +14,9 @@ from pydantic import BaseModel
 COUNT_MAX = (1 << 62) - 1  # the largest `Count`
 OUT_OF_BOUNDS = "out_of_bounds"  # code of a refusal
 
-# By the name of a field, or by record and field where that means something else. A number is bounded in both
-# directions, a string by its characters, a list or mapping by its entries, and what these contain as `NAME[]`. Types
-# bound the fields that are not here.
+# A key is a field's name, or `Record.field` where the name has another meaning in that record. The bound limits the
+# magnitude of a number, or the length of a string, list or mapping. `NAME[]` bounds the entries of a list or mapping.
+# Fields that are not listed are bounded by their types.
 BOUNDS: Mapping[str, float] = {
     # machines
     "cores": 4096,  # as `node.cores`
@@ -72,36 +72,37 @@ BOUNDED_BY = {"wins": "games"}  # fields that another number of their record bou
 
 
 def describe_out_of_bounds(record: BaseModel) -> str:
-    """The first field of a record that is beyond its bound, and the bound, as a sentence; "" if there is none."""
+    """Describe the first field of a record that exceeds its bound. Return "" if none does."""
     for name, key in _bounded_fields(type(record)):
         value = getattr(record, name)
-        if found := _describe_violation(value, key):
-            return f"{name}{found}"
+        if violation := _describe_violation(value, key):
+            return f"{name}{violation}"
         if name in BOUNDED_BY and isinstance(value, int) and value > getattr(record, BOUNDED_BY[name]):
             return f"{name} is more than {BOUNDED_BY[name]}"
     return ""
 
 
 def within_bounds(record: BaseModel, names: Iterable[str]) -> bool:
-    """Whether these numbers of a record are within their bounds; for readers of the state, which call it often."""
+    """Whether the named numeric fields are within their bounds. This is cheap enough for readers of the state."""
     return all(getattr(record, name) <= BOUNDS.get(name, math.inf) for name in names)
 
 
 def sum_plausible_counts(values: Iterable[int], name: str) -> int:
-    """The sum of counts of one name, at most COUNT_MAX; a count beyond its bound is left out."""
+    """Sum the values that are within the bound of the field `name`. The result is capped at COUNT_MAX."""
     bound = BOUNDS.get(name, math.inf)
-    return min(COUNT_MAX, sum([it for it in values if it <= bound]))  # a list is faster, and every decider calls this
+    # A list is faster than a generator, and every decider calls this.
+    return min(COUNT_MAX, sum([value for value in values if value <= bound]))
 
 
 @cache
 def _bounded_fields(kind: type[BaseModel]) -> tuple[tuple[str, str], ...]:
     """The fields of a kind of record that have a bound, or contain records with some, and their names in BOUNDS."""
-    found = []
+    fields = []
     for name, field in kind.model_fields.items():
         key = f"{kind.__name__}.{name}" if f"{kind.__name__}.{name}" in BOUNDS else name
         if key in BOUNDS or name in BOUNDED_BY or any(map(_bounded_fields, _nested_record_types(field.annotation))):
-            found.append((name, key))
-    return tuple(found)
+            fields.append((name, key))
+    return tuple(fields)
 
 
 def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
@@ -117,14 +118,18 @@ def _describe_violation(value: object, key: str) -> str:
     if isinstance(value, int | float):
         return "" if -bound <= value <= bound else f" is beyond {bound:,.0f}"
     if isinstance(value, BaseModel):
-        found = describe_out_of_bounds(value)
-        return f".{found}" if found else ""
+        violation = describe_out_of_bounds(value)
+        return f".{violation}" if violation else ""
     if not isinstance(value, str | tuple | Mapping):
         return ""
     if len(value) > bound:
         return f" has more than {bound:,.0f} {'characters' if isinstance(value, str) else 'entries'}"
     if isinstance(value, str):
         return ""
-    inner = f"{key}[]"
+
+    entry_key = f"{key}[]"
     entries = value.values() if isinstance(value, Mapping) else value
-    return next((found for entry in entries if (found := _describe_violation(entry, inner))), "")
+    for entry in entries:
+        if violation := _describe_violation(entry, entry_key):
+            return violation
+    return ""

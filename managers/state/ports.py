@@ -25,7 +25,7 @@ class BusyError(RingriftError):
 
 
 class StateSource(Protocol):
-    """For parts that only read the replicated state: a node's consensus, or its LocalNode."""
+    """Read-only access to the replicated state. A node's consensus and its LocalNode both provide it."""
 
     @property
     def state(self) -> "ClusterState":
@@ -46,8 +46,9 @@ class Consensus(Protocol[S_co, R_co]):
     async def propose(self, body: bytes, timeout_s: float) -> R_co:
         """Append a command to the log and return its result, once it is durable and applied here.
 
-        InvalidArgumentError for a command that is too large, BusyError when too many wait, StorageError when it could
-        not be made durable. After a TimeoutError, a cancellation or a StorageError it may or may not be applied.
+        Raises InvalidArgumentError if the command is too large, BusyError if too many are waiting, and StorageError if
+        it could not be made durable. After a TimeoutError, a cancellation or a StorageError, the command may or may not
+        be applied.
         """
 
     async def changed(self, version: int, timeout_s: float) -> int:
@@ -84,10 +85,10 @@ class JobInputs(Protocol):
     """Fetches the files that a job needs from other nodes."""
 
     async def fetch(self, job: "Job") -> None:
-        """Return when all files are on this node. LaunchError when one cannot be fetched: which, and from whom."""
+        """Fetch all inputs of a job. On failure, raise a LaunchError that names the file and its sources."""
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
-        """Return when a net is on this node; `holder` is tried first. RingriftError when it cannot be fetched."""
+        """Fetch a net, trying the node `holder` first. Raise RingriftError if it cannot be fetched."""
 
 
 class NoOpInputFetcher:
@@ -122,10 +123,10 @@ class LaunchRequest:
     fence: int  # the fencing token of this attempt
     kind: str  # selfplay, training, ...
     spec: bytes  # JSON
-    folder: Path  # of this job alone; its files stay when the process has ended
+    folder: Path  # the job's private folder, whose files stay when the process has ended
     cores: int = 1
-    gpu: str | None = None  # the devices that it sees, as CUDA_VISIBLE_DEVICES names them; None: none
-    memory_bytes_max: int | None = None  # of all its processes together
+    gpu: str | None = None  # visible devices in the format of CUDA_VISIBLE_DEVICES, or None for no GPU
+    memory_bytes_max: int | None = None  # limit for all of the job's processes together
     gpu_leases: Path | None = None  # folder through which jobs yield their GPU to training; None: they do not
     is_background: bool = False  # training that yields its GPU instead of taking a lease
 
@@ -149,16 +150,16 @@ class JobExit:
     code: int | None  # exit code, None when a signal ended it
     signal: int | None
     error: str  # one or a few lines for a person; empty for DONE and STOPPED
-    cpu_s: float  # of all its processes that were waited for
-    out_of_memory: bool = False  # whoever noticed it: the job, its node, the kernel or Slurm
+    cpu_s: float  # CPU time of all the job's processes that were waited for
+    out_of_memory: bool = False  # set whether the job, its node, the kernel or Slurm noticed it
 
 
 @dataclass(frozen=True, slots=True)
 class JobUsage:
     """Resources that a job uses, as last sampled."""
 
-    rss_bytes: int  # of all its processes; shared pages count more than once
-    cpu_s: float  # of all its processes, including ended ones where known; never decreases
+    rss_bytes: int  # sum over the job's processes, in which shared pages count more than once
+    cpu_s: float  # sum over the job's processes, including ended ones where known; it never decreases
     silent_s: float  # since the last sign of work
 
 
@@ -204,10 +205,10 @@ class Launcher(Protocol):
     """Starts jobs as processes on this node."""
 
     async def start(self, request: LaunchRequest) -> JobProcess:
-        """Start a job. StorageError when its files cannot be written, LaunchError when no process can be started.
+        """Start a job. A cancelled start leaves no process.
 
-        PreconditionError when this node cannot run the request, as for a job that is already running. A cancelled
-        start leaves no process.
+        Raises StorageError if its files cannot be written, LaunchError if no process can be started, and
+        PreconditionError if this node cannot run the request, for example because the job is already running.
         """
 
     async def sweep(self) -> list[LeftoverJob]:

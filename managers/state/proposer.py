@@ -16,8 +16,8 @@ from managers.state.versioned_codec import encode_command
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 
-PROPOSE_S = 30.0  # for one try; a disk that takes longer is considered broken
-PAUSE_FIRST_S = 0.5  # before the next try; doubles
+PROPOSE_S = 30.0  # timeout of one attempt; a disk that takes longer is considered broken
+PAUSE_FIRST_S = 0.5  # pause before the first retry; it doubles with each further one
 PAUSE_MAX_S = 15.0
 
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class Proposer:
 
     @property
     def epoch(self) -> int | None:
-        """The epoch that commands carry now; None: they are valid in any epoch."""
+        """The epoch that commands carry now, or None if they are valid in any epoch."""
         return None if self._leadership is None else self._leadership.epoch
 
     @property
@@ -70,7 +70,7 @@ class Proposer:
                 command = command.model_copy(update={"at": self._clock()})
 
     async def propose_once(self, payload: CommandPayload) -> CommandResult:
-        """Propose a command without retries; StorageError when it cannot be written, so the caller can decide again."""
+        """Propose a command without retries. Raise StorageError if it cannot be written."""
         async with self._lock:
             return await self._send_without_retry(payload.kind, self._build_command(payload))
 

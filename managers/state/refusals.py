@@ -97,7 +97,7 @@ class CommandRefusal(StateRecord):
 
     @classmethod
     def from_code(cls, code: RefusalCode, /, **params: str | int) -> Self:
-        """Parameters are sorted, so that their order at a call site does not affect the state's digest."""
+        """Build a refusal. Its parameters are sorted, so that their order does not affect the state's digest."""
         return cls(code=code, params={name: str(params[name]) for name in sorted(params)})
 
 

@@ -36,7 +36,7 @@ class NotFinalizedError(RingriftError):
 
 
 def require_schema(current: int, needed: int, feature: str) -> None:
-    """NotFinalizedError unless the cluster's schema is new enough; `feature` is the subject of its message."""
+    """Raise NotFinalizedError unless the cluster's schema is new enough. `feature` is named in the message."""
     if current < needed:
         raise NotFinalizedError(feature, needed, current)
 
@@ -47,10 +47,10 @@ def field_added_in_schema(version: int, default: object) -> Any:  # noqa: ANN401
 
 
 def required_schema(value: object) -> int:
-    """The oldest schema version that has all records in a parsed value and all fields that its bytes named."""
+    """Return the oldest schema version that can express a parsed value: its records, and the fields that are set."""
     if isinstance(value, BaseModel):
-        added = _field_versions(type(value))
-        fields = (max(added.get(name, 1), required_schema(getattr(value, name))) for name in value.model_fields_set)
+        versions = _field_versions(type(value))
+        fields = (max(versions.get(name, 1), required_schema(getattr(value, name))) for name in value.model_fields_set)
         return max((getattr(type(value), "SINCE", 1), *fields))
     if isinstance(value, tuple | dict):
         return max(map(required_schema, value.values() if isinstance(value, dict) else value), default=1)
@@ -59,8 +59,10 @@ def required_schema(value: object) -> int:
 
 @cache
 def _field_versions(record_type: type[BaseModel]) -> Mapping[str, int]:
-    return {
-        name: version
-        for name, field in record_type.model_fields.items()
-        if isinstance(extra := field.json_schema_extra, dict) and isinstance(version := extra.get(SINCE_KEY), int)
-    }
+    versions = {}
+    for name, field in record_type.model_fields.items():
+        extra = field.json_schema_extra
+        version = extra.get(SINCE_KEY) if isinstance(extra, dict) else None
+        if isinstance(version, int):
+            versions[name] = version
+    return versions

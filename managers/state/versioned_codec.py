@@ -41,15 +41,17 @@ def decode_command(content: bytes, state: ClusterState) -> CommandEnvelope:
     except ValidationError as error:
         raise InvalidCommandError(_format_first_error(error)) from None
     # Nodes of an older release cannot parse such a command, so it must have no effect here either.
-    if 1 <= command.version < SCHEMA_NEWEST and (needed := required_schema(command)) > command.version:
-        raise InvalidCommandError(f"version: it is {command.version}, but the content needs {needed}")
+    if 1 <= command.version < SCHEMA_NEWEST:
+        needed = required_schema(command)
+        if needed > command.version:
+            raise InvalidCommandError(f"version: it is {command.version}, but the content needs {needed}")
     if command.version == 1:
         return command.model_copy(update={"body": schema1.upgrade_command(command.body, state)})
     return command
 
 
 def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[ClusterState, CommandResult]:
-    """Apply a decoded command, with the result that every release that has the state's schema computes."""
+    """Apply a decoded command exactly as every release that supports the state's schema does."""
     return guests.apply_command(state, command) if state.schema_version == 1 else apply(state, command)
 
 
@@ -64,12 +66,12 @@ def is_old_style_guest_name(node: str) -> bool:
 
 
 def encode_result(result: CommandResult, command: CommandEnvelope) -> CommandResult:
-    """A result as the node that sent the command can read it."""
+    """Convert a result to the version of its command, so that the sender can read it."""
     return schema1.downgrade_result(result) if command.version == 1 else result
 
 
 def decode_result(result: CommandResult) -> CommandResult:
-    """A result that a voter has sent in any version, with typed fields."""
+    """Convert a voter's result of any version to typed fields, and add the text of its refusal."""
     return with_refusal_text(schema1.upgrade_result(result))
 
 

@@ -37,12 +37,12 @@ def truncate(text: str) -> str:
 
 def append_bounded(table: dict[str, T], name: str, row: T, rows_max: int) -> dict[str, T]:
     """A copy of a table with a row appended, and without the oldest rows beyond `rows_max`."""
-    kept = table.copy()  # many times faster than a comprehension, and every node does this for every command
-    kept.pop(name, None)
-    kept[name] = row
-    while len(kept) > rows_max:
-        del kept[next(iter(kept))]
-    return kept
+    rows = table.copy()  # many times faster than a comprehension, and every node does this for every command
+    rows.pop(name, None)
+    rows[name] = row
+    while len(rows) > rows_max:
+        del rows[next(iter(rows))]
+    return rows
 
 
 Game = Annotated[str, AfterValidator(validate_game)]  # config key
@@ -56,7 +56,8 @@ Stem = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # of a stored match or g
 Name = Annotated[str, Field(min_length=1, max_length=200)]  # of a node, a client, a role, a job
 Text = Annotated[str, AfterValidator(truncate)]
 Count = Annotated[int, Field(ge=0, lt=1 << 62)]
-Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))  # what voters have always accepted, as a `Count`
+# Clamps a number to a `Count`, because voters accept larger ones.
+Saturated = AfterValidator(lambda number: min(number, COUNT_MAX))
 Time = Annotated[float, Field(ge=0, lt=1e12)]  # unix seconds, by the proposer's clock
 SearchVersion = Annotated[int, Field(ge=1, le=2)]  # a further version needs a new schema
 Elo = Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]

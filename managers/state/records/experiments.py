@@ -19,8 +19,9 @@ from ringrift_core.game.config_key import ConfigKey
 
 EXPERIMENTS_MAX = 100  # beyond this the oldest that has ended is forgotten
 RUNNING_MAX = 20
-READING_S = 15.0  # between two usage readings while they do not change
-READING_MAX_S = 3 * READING_S  # for which one counts; after that the cluster was off, or had no leader
+READING_S = 15.0  # time between two usage readings while the usage does not change
+# Longest time that one reading counts for; a longer gap means that the cluster had no leader.
+READING_MAX_S = 3 * READING_S
 
 
 class ExperimentStatus(StrEnum):
@@ -45,9 +46,9 @@ class ExperimentPlan(StateRecord):
     name: Text
     arms: tuple[ExperimentArm, ...]  # the base first
     design: TrialDesign
-    share: Annotated[float, Field(gt=0, le=1)]  # of the slots, averaged over time
+    share: Annotated[float, Field(gt=0, le=1)]  # the share of the cluster's slots that it may use, averaged over time
     budget_s: Time  # slot-seconds
-    trial_s: Time  # estimated
+    trial_s: Time  # estimated duration of one trial
 
     @model_validator(mode="after")
     def _check_arm_count(self) -> Self:
@@ -57,7 +58,7 @@ class ExperimentPlan(StateRecord):
 
     @property
     def slot_unit_name(self) -> Literal["GPU", "core"]:
-        """What its slots are."""
+        """The unit in which the experiment's slots are counted."""
         return "GPU" if self.design.needs_gpu else "core"
 
 
@@ -80,7 +81,7 @@ class ExperimentSlotUsage(StateRecord):
     capacity_s: float = 0.0
 
     def advance(self, now: float) -> Self:
-        """The sums at a later time."""
+        """Return a copy whose sums include the time up to `now`."""
         elapsed_s = min(max(0.0, now - self.at), READING_MAX_S)
         used_s = self.used_s + self.busy * elapsed_s
         capacity_s = self.capacity_s + self.slots * elapsed_s
@@ -131,7 +132,7 @@ def add_experiment(experiments: Experiments, plan: ExperimentPlan, now: float) -
 
 
 def require_running(experiments: Experiments, number: int) -> Experiment:
-    """An experiment; CommandRefused if it is unknown or has ended."""
+    """Return a running experiment. Raise CommandRefused if it is unknown or has ended."""
     experiment = experiments.get(number)
     if experiment is None or not experiment.is_running:
         raise CommandRefused(RefusalCode.EXPERIMENT_NOT_RUNNING, experiment=number)

@@ -35,7 +35,7 @@ class JobStatus(StrEnum):
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     CANCELLED = "cancelled"
-    LOST = "lost"  # given up because too many nodes were lost while they had it; a part or child at the first
+    LOST = "lost"  # given up after losing too many nodes; a part or child job is given up after one loss
 
 
 class JobEndCause(StrEnum):
@@ -60,7 +60,7 @@ class SoloTrainingTime(StateRecord):
     SINCE = 2
 
     size: NetSize  # of the net that is being trained
-    alone_s: Annotated[float, Field(ge=0, le=1e12)]  # that the remaining steps would take without helpers
+    alone_s: Annotated[float, Field(ge=0, le=1e12)]  # time that the remaining steps would take without helpers
 
 
 class Job(StateRecord):
@@ -74,23 +74,24 @@ class Job(StateRecord):
     status: JobStatus = JobStatus.QUEUED
     queued_at: Time
     not_before: Time = 0.0
-    attempts: Count = 0  # that failed
-    losses: Count = 0
-    fence: Count = 0  # of the latest assignment
+    attempts: Count = 0  # number of failed attempts
+    losses: Count = 0  # how often the job has lost its node
+    fence: Count = 0  # the seq of the latest assignment
     node: Name | None = None
-    session: Count = 0  # of the node, at the assignment
+    session: Count = 0  # the node's session at the time of the assignment
     started_at: Time | None = None
     ended_at: Time | None = None
     outcome: tasks.JobOutcome | None = None
-    reason: Text = ""  # of the command that requeued or ended it; show it with `describe_job_end_reason`
+    reason: Text = ""  # why a command requeued or ended the job; show it with `describe_job_end_reason`
     cause: JobEndCause | None = field_added_in_schema(2, None)
     exhausted_node: Name | None = field_added_in_schema(2, None)  # while queued: where it last ran out of memory
-    pace: SoloTrainingTime | None = field_added_in_schema(2, None)  # of a training job, in its present assignment
+    # What a training job has measured in its present assignment.
+    pace: SoloTrainingTime | None = field_added_in_schema(2, None)
     pinned_node: Name | None = field_added_in_schema(2, None)  # the only node that may run it, at a user's request
 
     @property
     def kind(self) -> str:
-        """selfplay, training, gauntlet, part, canary, rating, helper, rival or trial."""
+        """The kind of task: selfplay, training, gauntlet, part, canary, rating, helper, rival or trial."""
         return self.task.kind
 
     @property
@@ -111,7 +112,7 @@ class JobTable(StateRecord):
     finished: dict[str, Job] = Field(default_factory=dict)
 
     def get(self, job: str) -> Job | None:
-        """A job, ended or not."""
+        """Return the active or finished job with this id, or None if it is unknown."""
         return self.active.get(job) or self.finished.get(job)
 
     def active_for_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
@@ -143,11 +144,11 @@ class JobTable(StateRecord):
 
     def assigned_by_node(self) -> dict[str, list[Job]]:
         """The assigned jobs of all nodes that have any, found in one pass."""
-        found: dict[str, list[Job]] = {}
+        by_node: dict[str, list[Job]] = {}
         for job in self.active.values():
             if job.node is not None and job.status in ASSIGNED:
-                found.setdefault(job.node, []).append(job)
-        return found
+                by_node.setdefault(job.node, []).append(job)
+        return by_node
 
 
 def enqueue(jobs: JobTable, job: Job) -> JobTable:
@@ -156,9 +157,9 @@ def enqueue(jobs: JobTable, job: Job) -> JobTable:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
     # Selfplay has thousands of jobs, so it is not searched.
     others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.active_for_game(job.game, job.kind)
-    twin = next((other for other in others if is_same_work(other.task, job.task)), None)
-    if twin is not None:
-        raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
+    duplicate = next((other for other in others if is_same_work(other.task, job.task)), None)
+    if duplicate is not None:
+        raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=duplicate.id)
     return _update_job(jobs, job)
 
 
@@ -179,8 +180,8 @@ def is_same_work(one: tasks.Task, other: tasks.Task) -> bool:
 
 def validate_gauntlet_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None:
     """Refuse a part unless its gauntlet is assigned to a node and still has the task that the part names."""
-    whole = jobs.active.get(task.gauntlet)
-    if whole is None or whole.status not in ASSIGNED or whole.task != task.of:
+    gauntlet = jobs.active.get(task.gauntlet)
+    if gauntlet is None or gauntlet.status not in ASSIGNED or gauntlet.task != task.of:
         raise CommandRefused(RefusalCode.GAUNTLET_NOT_RUNNING, job=task.gauntlet)
     if task.first >= task.last:
         raise CommandRefused(RefusalCode.EMPTY_BLOCK_RANGE, first=task.first, last=task.last)
@@ -188,20 +189,20 @@ def validate_gauntlet_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None
 
 def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now: float) -> JobTable:
     """Lease a queued job to a node."""
-    known = _require_active(jobs, job)
-    if known.status is not JobStatus.QUEUED:
-        raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=known.status)
-    if known.not_before > now:
-        raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(known.not_before - now))
-    return _update_job(jobs, known, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
+    record = _require_active(jobs, job)
+    if record.status is not JobStatus.QUEUED:
+        raise CommandRefused(RefusalCode.JOB_NOT_QUEUED, job=job, status=record.status)
+    if record.not_before > now:
+        raise CommandRefused(RefusalCode.JOB_IN_BACKOFF, job=job, seconds=round(record.not_before - now))
+    return _update_job(jobs, record, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
 
 
 def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
     """Mark a leased job as running."""
-    known = require_assigned(jobs, job, fence)
-    if known.status is not JobStatus.LEASED:
-        raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=known.status)
-    return _update_job(jobs, known, status=JobStatus.RUNNING, started_at=now)
+    record = require_assigned(jobs, job, fence)
+    if record.status is not JobStatus.LEASED:
+        raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=record.status)
+    return _update_job(jobs, record, status=JobStatus.RUNNING, started_at=now)
 
 
 def record_solo_time(jobs: JobTable, job: str, fence: int, pace: SoloTrainingTime) -> JobTable:
@@ -216,21 +217,21 @@ def record_solo_time(jobs: JobTable, job: str, fence: int, pace: SoloTrainingTim
 
 def complete(jobs: JobTable, job: str, fence: int, outcome: tasks.JobOutcome, now: float) -> JobTable:
     """End a job that has succeeded, and keep its outcome."""
-    known = require_assigned(jobs, job, fence)
-    if outcome.kind != known.kind:
-        raise CommandRefused(RefusalCode.WRONG_OUTCOME_KIND, job=job, kind=known.kind, given=outcome.kind)
-    return _finish_job(jobs, known, JobStatus.SUCCEEDED, now, outcome=outcome)
+    record = require_assigned(jobs, job, fence)
+    if outcome.kind != record.kind:
+        raise CommandRefused(RefusalCode.WRONG_OUTCOME_KIND, job=job, kind=record.kind, given=outcome.kind)
+    return _finish_job(jobs, record, JobStatus.SUCCEEDED, now, outcome=outcome)
 
 
 def fail(
     jobs: JobTable, job: str, fence: int, reason: str, now: float, *, cause: JobEndCause | None, retry_at: float | None
 ) -> JobTable:
     """Count a failed attempt; the job is retried from `retry_at` on, or ends if that is None or no attempt is left."""
-    known = require_assigned(jobs, job, fence)
-    attempts = known.attempts + 1
-    if retry_at is None or attempts >= known.attempts_max:
-        return _finish_job(jobs, known, JobStatus.FAILED, now, attempts=attempts, reason=reason, cause=cause)
-    return _requeue(jobs, known, cause, attempts=attempts, not_before=retry_at, reason=reason)
+    record = require_assigned(jobs, job, fence)
+    attempts = record.attempts + 1
+    if retry_at is None or attempts >= record.attempts_max:
+        return _finish_job(jobs, record, JobStatus.FAILED, now, attempts=attempts, reason=reason, cause=cause)
+    return _requeue(jobs, record, cause, attempts=attempts, not_before=retry_at, reason=reason)
 
 
 def release(jobs: JobTable, job: str, fence: int, reason: str, cause: JobEndCause | None) -> JobTable:
@@ -247,8 +248,8 @@ def revoke_node_leases(
     jobs: JobTable, node: str, session: int, cause: JobEndCause, now: float
 ) -> tuple[JobTable, tuple[str, ...]]:
     """Take from a node all jobs leased to its sessions before `session`; also return their names."""
-    gone = [job for job in jobs.on(node) if job.session < session]
-    for job in gone:
+    lost_jobs = [job for job in jobs.on(node) if job.session < session]
+    for job in lost_jobs:
         losses = job.losses + 1
         # The parent of an optional job does without it.
         is_optional = isinstance(job.task, tasks.GauntletPartTask | tasks.TrainingChildTask)
@@ -256,17 +257,17 @@ def revoke_node_leases(
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
             jobs = _requeue(jobs, job, cause, losses=losses)
-    return jobs, tuple(job.id for job in gone)
+    return jobs, tuple(job.id for job in lost_jobs)
 
 
 def require_assigned(jobs: JobTable, job: str, fence: int) -> Job:
     """Return an assigned job; CommandRefused when the fence is not that of its latest assignment."""
-    known = _require_active(jobs, job)
-    if known.status not in ASSIGNED:
-        raise CommandRefused(RefusalCode.JOB_NOT_ASSIGNED, job=job, status=known.status)
-    if known.fence != fence:
-        raise CommandRefused(RefusalCode.STALE_FENCE, job=job, current=known.fence, given=fence)
-    return known
+    record = _require_active(jobs, job)
+    if record.status not in ASSIGNED:
+        raise CommandRefused(RefusalCode.JOB_NOT_ASSIGNED, job=job, status=record.status)
+    if record.fence != fence:
+        raise CommandRefused(RefusalCode.STALE_FENCE, job=job, current=record.fence, given=fence)
+    return record
 
 
 def require_parent_run(jobs: JobTable, task: tasks.TrainingChildTask) -> None:
@@ -294,12 +295,12 @@ def find_orphaned_child_jobs(jobs: JobTable) -> Iterator[tuple[Job, str]]:
 
 
 def _require_active(jobs: JobTable, job: str) -> Job:
-    known = jobs.active.get(job)
-    if known is None:
+    record = jobs.active.get(job)
+    if record is None:
         if ended := jobs.finished.get(job):
             raise CommandRefused(RefusalCode.JOB_ENDED, job=job, status=ended.status)
         raise CommandRefused(RefusalCode.UNKNOWN_JOB, job=job)
-    return known
+    return record
 
 
 def _requeue(jobs: JobTable, job: Job, cause: JobEndCause | None, **changes: object) -> JobTable:
@@ -321,6 +322,7 @@ def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **chang
 
 
 def _orphan_reason(jobs: JobTable, task: tasks.TrainingChildTask, *, is_assigned: bool) -> str:
+    """Return why a child job is of no use to its run, or "" if it may continue."""
     run = next(iter(jobs.active_for_game(task.game, "training")), None)
     if isinstance(task, tasks.RivalTrainingTask) and run is not None and tasks.is_size_contest(run.task):
         return "a contest needs the larger net"

@@ -38,7 +38,7 @@ class RatingResult(StateRecord, EloEstimate):
 
     SINCE = 3
 
-    games: Count  # against the bundled net, rungs and links
+    games: Count  # total games against the bundled net, rungs and links
     vs_bundled: BundledNetResult
     fails_no_net_baseline: bool = False
 
@@ -53,4 +53,4 @@ class LadderRating(RatingResult):
     """The rating of a present or former champion."""
 
     at: Time
-    node: Name | None  # that played the games
+    node: Name | None  # the node that played the games

@@ -39,7 +39,8 @@ from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration
 REIGNS_MAX = 200
-COUNTED_MAX = 10_000  # nodes whose data is counted; nodes that left are kept, or their games would count as new again
+# Most nodes whose data is counted; those that left are kept, or their games would count as new again.
+COUNTED_MAX = 10_000
 BLOCKS_MAX = 5_000  # canary blocks of a reign that are remembered
 ROLLBACKS_MAX = 1_000
 BLOCKED_MAX = 1_000
@@ -72,8 +73,8 @@ class UserEloBaseline(StateRecord):
 
     SINCE = 2
 
-    elo: Elo | None  # None: the metrics have none
-    search: SearchVersion = field_added_in_schema(2, 1)  # of the ratings when it was set
+    elo: Elo | None  # None if the metrics have no Elo
+    search: SearchVersion = field_added_in_schema(2, 1)  # search version of the ratings when the baseline was set
     scale: EloScale = field_added_in_schema(3, "old")
 
 
@@ -90,28 +91,30 @@ class NetRecord(StateRecord):
     job: Name | None  # the training that made it; None: supplied by a person
     status: NetStatus = NetStatus.CANDIDATE
     gauntlet: Stem | None = None  # the stored result
-    against: Digest | None = None  # the champion it met there
+    against: Digest | None = None  # the champion that it played in that gauntlet
     reason: Text = ""  # the message of its gauntlet or rollback; show it with `net_status_reason`
-    aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # until the next gauntlet or a rollback
+    aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # cleared by the next gauntlet or a rollback
     arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
     user_baseline: UserEloBaseline | None = field_added_in_schema(2, None)
     name: str = field_added_in_schema(2, "")  # given by a user, like the note (net_labels.py)
     note: str = field_added_in_schema(2, "")
-    champion_share: tasks.Share | None = field_added_in_schema(3, None)  # of its games against `against`
+    # Its win rate against the champion named in `against`.
+    champion_share: tasks.Share | None = field_added_in_schema(3, None)
 
 
 class Reign(StateRecord):
     """The period in which one net is champion: since when and why."""
 
     sha256: Digest
-    seq: Count  # of the command that began it; identifies the reign
+    seq: Count  # the seq of the command that began the reign, which identifies it
     at: Time
     kind: Literal["gate", "manual", "rollback"]
     replaced: Digest | None
     evidence: Stem | None
     reason: Text
     elo: Elo | None = None  # its rating on the old scale when the reign began
-    search: SearchVersion = field_added_in_schema(2, 1)  # of `elo`, and the reign's baselines and canary games
+    # Search version of `elo`, and of the reign's baselines and canary games.
+    search: SearchVersion = field_added_in_schema(2, 1)
 
 
 class RollbackRecord(StateRecord):
@@ -130,7 +133,8 @@ class TimestampedCanaryResults(tasks.CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
-    node: Name | None = field_added_in_schema(2, None)  # that played them; None: schema 1 did not keep it
+    # The node that played the games; None if schema 1 has dropped it.
+    node: Name | None = field_added_in_schema(2, None)
 
 
 class CanaryJobGameCounts(StateRecord):
@@ -139,7 +143,8 @@ class CanaryJobGameCounts(StateRecord):
     at: Time
     games: Annotated[int, Field(ge=1)]
     failed: Count
-    node: Name | None = field_added_in_schema(2, None)  # that played them; None: schema 1 did not keep it
+    # The node that played the games; None if schema 1 has dropped it.
+    node: Name | None = field_added_in_schema(2, None)
 
 
 class ChampionGauntletBaseline(StateRecord):
@@ -173,26 +178,27 @@ class Learner(StateRecord):
     current: Digest | None = None
     reigns: tuple[Reign, ...] = ()  # the last one is the current one
     judged: Count = 0  # candidates whose gauntlet was queued in this reign
-    blocked: dict[str, str] = Field(default_factory=dict)
+    blocked: dict[str, str] = Field(default_factory=dict)  # nets that the gate may not promote, with the reason
     data: dict[str, SelfplayCount] = Field(default_factory=dict)  # by node
     trained_rows: Count = 0  # samples that existed when the latest completed training was queued
     trained_games: Count = 0
     trained_at: Time | None = None
-    lost_rows: Count = field_added_in_schema(2, 0)  # counted since then, but deleted or lost with their machines
+    # Samples that were counted since that run, but then deleted or lost with their machines.
+    lost_rows: Count = field_added_in_schema(2, 0)
     lost_games: Count = field_added_in_schema(2, 0)
     baselines: tuple[ChampionGauntletBaseline, ...] = ()
     seen: tuple[TimestampedCanaryResults, ...] = ()  # canary blocks of this reign
-    job_games: tuple[CanaryJobGameCounts, ...] = ()  # of this reign
-    canaries: Count = 0  # that were queued in this reign
-    canary_at: Time | None = None  # when the latest was queued
+    job_games: tuple[CanaryJobGameCounts, ...] = ()  # game counts of this reign's canary jobs
+    canaries: Count = 0  # number of canary jobs that were queued in this reign
+    canary_at: Time | None = None  # when the latest canary job was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person reviews them; "": they are not
     ratings: tuple[tasks.AgentRating, ...] = ()  # on the old scale
     rated_at: Time | None = None
-    rated_search: SearchVersion = field_added_in_schema(2, 1)  # of all nets in `ratings`
+    rated_search: SearchVersion = field_added_in_schema(2, 1)  # search version of all `ratings`
     search_gain: Elo = field_added_in_schema(2, 0.0)  # what the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/counters.py)
-    sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # the latest
+    sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # only the latest is kept
     history: RunHistory = field_added_in_schema(2, ())
     ladder_ratings: dict[str, LadderRating] = field_added_in_schema(3, {})  # by digest, the latest last
 
@@ -216,6 +222,8 @@ class Learner(StateRecord):
         net = self.nets.get(self.current or "")
         if net is not None and net.champion_share is not None and net.against == self.champion:
             return net.champion_share <= elo_to_win_rate(DISASTER_ELO, ConfigKey.parse(self.game).players)
+
+        # Without a direct result against the champion, compare their ratings.
         current = self.rating(self.current)
         champion = self.rating(self.champion)
         return current is not None and champion is not None and current.elo <= champion.elo + DISASTER_ELO
@@ -234,7 +242,7 @@ class Learner(StateRecord):
     def rollback_target(self) -> str | None:
         """The net that a rollback would install: the newest earlier champion that is not blocked."""
         earlier = (reign.sha256 for reign in reversed(self.reigns[:-1]))
-        return next((it for it in earlier if it != self.champion and it not in self.blocked), None)
+        return next((sha256 for sha256 in earlier if sha256 != self.champion and sha256 not in self.blocked), None)
 
     @property
     def total_data(self) -> SelfplayCount:
@@ -242,20 +250,20 @@ class Learner(StateRecord):
         return self.total_data_without_nodes(())
 
     def total_data_without_nodes(self, nodes: Collection[str]) -> SelfplayCount:
-        """The same as `total_data`, without the data of some nodes."""
+        """Sum the data of all nodes except `nodes`, leaving out counts that are out of bounds."""
         counts = [count for node, count in self.data.items() if node not in nodes]
         return SelfplayCount(
-            games=sum_plausible_counts([it.games for it in counts], "games"),
-            rows=sum_plausible_counts([it.rows for it in counts], "rows"),
-            evaluations=sum_plausible_counts([it.evaluations for it in counts], "evaluations"),
-            newest_at=max([it.newest_at for it in counts], default=0.0),
+            games=sum_plausible_counts([count.games for count in counts], "games"),
+            rows=sum_plausible_counts([count.rows for count in counts], "rows"),
+            evaluations=sum_plausible_counts([count.evaluations for count in counts], "evaluations"),
+            newest_at=max([count.newest_at for count in counts], default=0.0),
         )
 
     @property
     def untrained_data(self) -> SelfplayCount:
         """The games and samples that have arrived since the latest completed run was queued, and are not lost.
 
-        All of them if there were more then than now: the run counted what `total_data` leaves out.
+        If that run saw more than today's total, it counted data that `total_data` leaves out. Then all data is new.
         """
         total = self.total_data
         games = total.games - self.trained_games
@@ -286,27 +294,27 @@ class Learner(StateRecord):
 
     def anchor_nets(self, most: int) -> tuple[str, ...]:
         """Up to `most` former champions that candidates also play against, latest first; blocked ones are left out."""
-        found: list[str] = []
+        anchors: list[str] = []
         for reign in reversed(self.reigns):
-            if reign.sha256 not in {self.champion, *found} and reign.sha256 not in self.blocked:
-                found.append(reign.sha256)
-        return tuple(found[:most])
+            if reign.sha256 not in {self.champion, *anchors} and reign.sha256 not in self.blocked:
+                anchors.append(reign.sha256)
+        return tuple(anchors[:most])
 
 
 def update_data_count(learner: Learner, node: str, count: SelfplayCount) -> Learner:
     """Update the counts of a node; they only grow, so an outdated report is refused."""
     if node not in learner.data and len(learner.data) >= COUNTED_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_DATA_NODES, limit=COUNTED_MAX)
-    known = learner.data.get(node, SelfplayCount())
-    grown = SelfplayCount(
-        games=max(known.games, count.games),
-        rows=max(known.rows, count.rows),
-        evaluations=max(known.evaluations, count.evaluations),
-        newest_at=max(known.newest_at, count.newest_at),
+    previous = learner.data.get(node, SelfplayCount())
+    merged = SelfplayCount(
+        games=max(previous.games, count.games),
+        rows=max(previous.rows, count.rows),
+        evaluations=max(previous.evaluations, count.evaluations),
+        newest_at=max(previous.newest_at, count.newest_at),
     )
-    if grown == known:
+    if merged == previous:
         raise CommandRefused(RefusalCode.COUNTS_NOT_GROWN)
-    return learner.model_copy(update={"data": {**learner.data, node: grown}})
+    return learner.model_copy(update={"data": {**learner.data, node: merged}})
 
 
 def write_off_lost_games(learner: Learner, task: tasks.TrainingTask, available: SelfplayCount) -> Learner:
@@ -338,7 +346,7 @@ def add_candidate(learner: Learner, made: tasks.TrainingOutcome, *, parent: str 
 def build_gauntlet_task(
     learner: Learner, candidate: str, gate: tasks.GauntletOptions, seed: int, search: int
 ) -> tuple[Learner, tasks.GauntletTask]:
-    """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
+    """Build the task of a candidate's gauntlet, and return it with a learner that has counted the gauntlet."""
     net = require_net(learner, candidate)
     if candidate == learner.champion:
         raise CommandRefused(RefusalCode.CANDIDATE_IS_CHAMPION, net=_short_id(candidate))
@@ -354,14 +362,15 @@ def build_gauntlet_task(
     )
     if gate.dry_run:
         return learner, task
-    waiting = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": "", "aborted": None})
-    return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
+
+    pending_net = net.model_copy(update={"status": NetStatus.CANDIDATE, "reason": "", "aborted": None})
+    return with_net(learner, pending_net).model_copy(update={"judged": learner.judged + 1}), task
 
 
 def make_candidate_current(learner: Learner, task: tasks.GauntletTask, *, games: int, wins: int) -> Learner:
     """Make a candidate the current net after the first games of its gauntlet.
 
-    CommandRefused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
+    Raises CommandRefused if their result is a disaster (DISASTER_ELO), or if a newer net is the current one.
     """
     candidate = task.candidate
     if task.champion != learner.champion:
@@ -370,11 +379,12 @@ def make_candidate_current(learner: Learner, task: tasks.GauntletTask, *, games:
         raise CommandRefused(RefusalCode.UNEXPECTED_QUALIFICATION, wins=wins, games=games)
     if games < task.form.qualify_games or wins > games:
         raise CommandRefused(RefusalCode.INVALID_QUALIFICATION, wins=wins, games=games, minimum=task.form.qualify_games)
+
     net = require_net(learner, candidate)
     if candidate in learner.blocked:
         raise CommandRefused(RefusalCode.NET_BLOCKED, net=_short_id(candidate), reason=learner.blocked[candidate])
-    least = elo_to_win_rate(DISASTER_ELO, ConfigKey.parse(learner.game).players)
-    if wins <= least * games:
+    disaster_win_rate = elo_to_win_rate(DISASTER_ELO, ConfigKey.parse(learner.game).players)
+    if wins <= disaster_win_rate * games:
         raise CommandRefused(RefusalCode.CANDIDATE_TOO_WEAK, wins=wins, games=games)
     current = learner.nets.get(learner.current or "")
     if current is not None and current.at > net.at:
@@ -385,12 +395,12 @@ def make_candidate_current(learner: Learner, task: tasks.GauntletTask, *, games:
 def record_gauntlet_verdict(
     learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome, at: float
 ) -> Learner:
-    """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
+    """Record a gauntlet's verdict and ratings. A dry run contributes only its ratings."""
     if task.form.dry_run:
         return replace_ratings(learner, outcome.ratings, task.search, at)
     net = require_net(learner, task.candidate)
     status = NetStatus.PASSED if outcome.verdict == "passed" else NetStatus.NOT_PASSED
-    if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # by a person, while the gauntlet ran
+    if net.status in {NetStatus.PROMOTED, NetStatus.ROLLED_BACK}:  # a person decided while the gauntlet ran
         status = net.status
     verdict = {"status": status, "gauntlet": outcome.result, "against": task.champion, "reason": outcome.reason}
     updated = net.model_copy(update={**verdict, "aborted": None, "champion_share": outcome.champion_share})
@@ -410,7 +420,11 @@ def record_aborted_gauntlet(learner: Learner, candidate: str, gauntlet: Job) -> 
 def promote(
     learner: Learner, reign: Reign, *, expected: str | None, baselines: tuple[ChampionGauntletBaseline, ...]
 ) -> Learner:
-    """Make a net champion. CommandRefused unless it replaces `expected` and, for the gate, passed against it."""
+    """Make a net champion.
+
+    Raises CommandRefused unless the present champion is `expected`. A promotion by the gate also requires that the net
+    has passed against that champion and is not blocked.
+    """
     _require_champion(learner, expected)
     name = _short_id(reign.sha256)
     if reign.sha256 == learner.champion:
@@ -421,6 +435,7 @@ def promote(
             raise CommandRefused(RefusalCode.NET_BLOCKED, net=name, reason=learner.blocked[reign.sha256])
         if net.status is not NetStatus.PASSED or net.gauntlet != reign.evidence or net.against != expected:
             raise CommandRefused(RefusalCode.GAUNTLET_NOT_PASSED, net=name, champion=_short_id(expected))
+
     changes: dict[str, object] = {"blocked": _remove_blocked_net(learner.blocked, reign.sha256)}
     if learner.current is None:
         changes["current"] = reign.sha256
@@ -435,11 +450,13 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
         raise CommandRefused(RefusalCode.ROLLBACK_TO_CHAMPION)
     if all(reign.sha256 != rollback.to_sha256 for reign in learner.reigns):
         raise CommandRefused(RefusalCode.NEVER_CHAMPION, net=_short_id(rollback.to_sha256))
-    bad = require_net(learner, rollback.from_sha256).model_copy(
+
+    demoted_net = require_net(learner, rollback.from_sha256).model_copy(
         update={"status": NetStatus.ROLLED_BACK, "reason": rollback.reason, "aborted": None}
     )
-    good = require_net(learner, rollback.to_sha256).model_copy(update={"status": NetStatus.PROMOTED})
-    learner = with_net(with_net(learner, bad), good)
+    restored_net = require_net(learner, rollback.to_sha256).model_copy(update={"status": NetStatus.PROMOTED})
+    learner = with_net(with_net(learner, demoted_net), restored_net)
+
     reign = Reign(
         sha256=rollback.to_sha256,
         seq=rollback.seq,
@@ -461,7 +478,7 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
 def add_canary_results(
     learner: Learner, task: tasks.CanaryTask, outcome: tasks.CanaryOutcome, node: str | None, at: float
 ) -> Learner:
-    """Add canary games of the champion; of a former champion only the ratings are taken."""
+    """Record a canary's games and ratings. If its net is no longer champion, only the ratings are kept."""
     players = ConfigKey.parse(learner.game).players
     if any(won > players for blocks in outcome.blocks for won in blocks.wins):
         raise CommandRefused(RefusalCode.TOO_MANY_WINS, limit=players, game=learner.game)
@@ -492,6 +509,8 @@ def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], se
         return learner
     history = apply_ratings(learner.history, ratings)
     rated = learner.model_copy(update={"ratings": ratings, "rated_at": at, "rated_search": search, "history": history})
+
+    # If the search version has changed, record how much of the champion's Elo is due to that.
     before = learner.old_scale_rating(learner.champion)
     after = rated.old_scale_rating(learner.champion)
     if search == learner.rated_search or before is None or after is None:
@@ -532,10 +551,10 @@ def _require_champion(learner: Learner, expected: str | None) -> None:
 
 def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionGauntletBaseline, ...]) -> Learner:
     rating = learner.old_scale_rating(reign.sha256) if reign.search == learner.rated_search else None
-    begun = reign.model_copy(update={"elo": None if rating is None else rating.elo})
+    rated_reign = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(
         update={
-            "reigns": (*learner.reigns, begun)[-REIGNS_MAX:],
+            "reigns": (*learner.reigns, rated_reign)[-REIGNS_MAX:],
             "judged": 0,
             "baselines": baselines,
             "seen": (),
@@ -548,10 +567,10 @@ def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionGauntl
 
 
 def _add_blocked_net(blocked: dict[str, str], sha256: str, reason: str) -> dict[str, str]:
-    grown = {**blocked, sha256: blocked.get(sha256, reason)}
-    for name in list(grown)[: max(0, len(grown) - BLOCKED_MAX)]:
-        del grown[name]
-    return grown
+    reasons = {**blocked, sha256: blocked.get(sha256, reason)}
+    for name in list(reasons)[: max(0, len(reasons) - BLOCKED_MAX)]:
+        del reasons[name]
+    return reasons
 
 
 def _remove_blocked_net(blocked: dict[str, str], sha256: str) -> dict[str, str]:

@@ -16,17 +16,17 @@ ROLES_MAX = 100
 CLOCK_SESSION_MIN = 100_000_000_000  # a lower session number is not a start time in milliseconds
 HARDWARE_FIELDS = ("cores", "gpus", "memory_bytes")  # fields of a member record
 LEADER = "LEADER"  # the role of the node that decides for the cluster
-RENTER = "RENTER"  # that of the node that rents machines for it
-DISTILLATION_LEADER = "DISTILLATION_LEADER"  # that of the node that trains small nets
-EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # that of the node that writes a backup, maybe to a shared folder
+RENTER = "RENTER"  # the role of the node that rents machines
+DISTILLATION_LEADER = "DISTILLATION_LEADER"  # the role of the node that trains small nets
+EXTERNAL_SYNC_LEADER = "EXTERNAL_SYNC_LEADER"  # the role of the node that writes the backup
 
 
 class NodeTrustOrigin(StrEnum):
     """How a machine joined the cluster, which decides how far it is trusted; the most trusted first."""
 
-    OWN = "own"  # with the cluster token
-    RENTED = "rented"  # with a token that the node that rents made for it
-    INVITED = "invited"  # with a token of `tokens create`
+    OWN = "own"  # joined with the cluster token
+    RENTED = "rented"  # joined with a token that the renter made for it
+    INVITED = "invited"  # joined with a token from `tokens create`
 
 
 class Member(StateRecord):
@@ -46,7 +46,8 @@ class Member(StateRecord):
     protocol: Count = 0  # version of the protocol that it uses with other nodes
     rules: Name | Literal[""] = ""  # digest of the rules it plays by
     origin: NodeTrustOrigin = field_added_in_schema(2, NodeTrustOrigin.OWN)
-    trusted_address: IpAddress = field_added_in_schema(2, "")  # in `training.trusted_network`; from this session
+    # The address in `training.trusted_network` that this session has reported.
+    trusted_address: IpAddress = field_added_in_schema(2, "")
     gpu_model: Name | Literal[""] = field_added_in_schema(2, "")  # reported with that address
 
     @property
@@ -76,9 +77,9 @@ class RoleLease(StateRecord):
     name: Name
     node: Name
     session: int
-    seq: Count  # of the command that granted the role; the epoch of the holder's commands
+    seq: Count  # the seq of the command that granted the role; it is the epoch of the holder's commands
     until: Time
-    term: Count = 0  # of the election that the holder won
+    term: Count = 0  # the election term that the holder won
 
 
 class Halt(StateRecord):
@@ -104,12 +105,14 @@ def join(members: dict[str, Member], member: Member) -> dict[str, Member]:
 
     The new session must have the member's public key, so that no other node can take over its name.
     """
-    known = members.get(member.node)
-    if known is not None and known.session >= member.session:
-        raise CommandRefused(RefusalCode.STALE_SESSION, node=member.node, current=known.session, given=member.session)
-    if known is not None and known.public_key not in {"", member.public_key}:
-        raise CommandRefused(RefusalCode.WRONG_KEY, node=member.node, key=known.public_key)
-    draining = member.draining or (known is not None and known.draining)
+    previous = members.get(member.node)
+    if previous is not None and previous.session >= member.session:
+        raise CommandRefused(
+            RefusalCode.STALE_SESSION, node=member.node, current=previous.session, given=member.session
+        )
+    if previous is not None and previous.public_key not in {"", member.public_key}:
+        raise CommandRefused(RefusalCode.WRONG_KEY, node=member.node, key=previous.public_key)
+    draining = member.draining or (previous is not None and previous.draining)
     return {**members, member.node: member.model_copy(update={"draining": draining})}
 
 
@@ -129,8 +132,8 @@ def next_session(members: Mapping[str, Member], node: str, now: float) -> int:
 
     It comes from the clock, in milliseconds, because a returning node may not have received its latest session yet.
     """
-    known = members.get(node)
-    return max(int(1000 * now), 1 if known is None else known.session + 1)
+    member = members.get(node)
+    return max(int(1000 * now), 1 if member is None else member.session + 1)
 
 
 def require_member(members: dict[str, Member], node: str, session: int | None = None) -> Member:
@@ -145,17 +148,23 @@ def require_member(members: dict[str, Member], node: str, session: int | None = 
 
 def take_role(roles: dict[str, RoleLease], role: RoleLease, now: float) -> dict[str, RoleLease]:
     """Grant a role or renew its lease; a renewal keeps the seq. A later term overrides any lease."""
-    held = roles.get(role.name)
-    if held is None and len(roles) >= ROLES_MAX:
+    lease = roles.get(role.name)
+    if lease is None and len(roles) >= ROLES_MAX:
         raise CommandRefused(RefusalCode.TOO_MANY_ROLES, limit=ROLES_MAX)
     if role.until <= now:
         raise CommandRefused(RefusalCode.EMPTY_LEASE)
-    if held is not None and held.term > role.term:
-        raise CommandRefused(RefusalCode.STALE_TERM, node=held.node, role=role.name, current=held.term, given=role.term)
-    if held is not None and (held.node, held.session, held.term) == (role.node, role.session, role.term):
-        return {**roles, role.name: role.model_copy(update={"seq": held.seq, "until": max(held.until, role.until)})}
-    if held is not None and held.until > now and held.node != role.node and held.term == role.term:
-        raise CommandRefused(RefusalCode.ROLE_TAKEN, node=held.node, role=role.name, seconds=round(held.until - now))
+    if lease is None:
+        return {**roles, role.name: role}
+
+    if lease.term > role.term:
+        raise CommandRefused(
+            RefusalCode.STALE_TERM, node=lease.node, role=role.name, current=lease.term, given=role.term
+        )
+    if (lease.node, lease.session, lease.term) == (role.node, role.session, role.term):
+        renewal = role.model_copy(update={"seq": lease.seq, "until": max(lease.until, role.until)})
+        return {**roles, role.name: renewal}
+    if lease.until > now and lease.node != role.node and lease.term == role.term:
+        raise CommandRefused(RefusalCode.ROLE_TAKEN, node=lease.node, role=role.name, seconds=round(lease.until - now))
     return {**roles, role.name: role}
 
 
@@ -174,7 +183,7 @@ def validate_and_sort_voters(
 
 def yield_role(roles: dict[str, RoleLease], name: str, node: str, session: int) -> dict[str, RoleLease]:
     """Give a role back."""
-    held = roles.get(name)
-    if held is None or (held.node, held.session) != (node, session):
+    lease = roles.get(name)
+    if lease is None or (lease.node, lease.session) != (node, session):
         raise CommandRefused(RefusalCode.ROLE_NOT_HELD, node=node, role=name)
     return {role: holder for role, holder in roles.items() if role != name}

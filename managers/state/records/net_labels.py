@@ -20,8 +20,10 @@ def label_net(learners: Mapping[str, Learner], game: str, sha256: str, name: str
     """Set the name and the note of a net; None leaves one unchanged, and "" removes it."""
     learner = learners.get(game) or Learner(game=game)
     net = require_net(learner, sha256)
-    if name and (other := find_named_net(learners.values(), name)) is not None and other.sha256 != sha256:
-        raise CommandRefused(RefusalCode.NET_NAME_IN_USE, name=name, net=other.sha256[:16])
+    if name:
+        other = find_named_net(learners.values(), name)
+        if other is not None and other.sha256 != sha256:
+            raise CommandRefused(RefusalCode.NET_NAME_IN_USE, name=name, net=other.sha256[:16])
     if (name or note) and not (net.name or net.note) and not has_label_capacity(learner):
         raise CommandRefused(RefusalCode.TOO_MANY_LABELS, limit=LABELLED_MAX, game=game)
     changes = {"name": net.name if name is None else name, "note": net.note if note is None else note}

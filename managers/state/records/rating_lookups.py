@@ -9,7 +9,8 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:
     """A net's rating at its highest simulation count, the one that the gate plays with."""
-    return max((it for it in ratings if it.sha256 == sha256), key=lambda it: it.sims or 0, default=None)
+    own_ratings = (rating for rating in ratings if rating.sha256 == sha256)
+    return max(own_ratings, key=lambda rating: rating.sims or 0, default=None)
 
 
 def result_against_bundled(learner: Learner, sha256: str | None) -> BundledNetResult | None:
@@ -26,20 +27,23 @@ def elo_at_promotion(learner: Learner, sha256: str | None, seq: int | None = Non
     if learner.ladder_ratings:
         rating = learner.rating(sha256)
         return None if rating is None else rating.elo
-    reigns = (it for it in reversed(learner.reigns) if it.sha256 == sha256 and (seq is None or it.seq <= seq))
-    return next((it.elo for it in reigns if it.elo is not None), None)
+    reigns = (
+        reign for reign in reversed(learner.reigns) if reign.sha256 == sha256 and (seq is None or reign.seq <= seq)
+    )
+    return next((reign.elo for reign in reigns if reign.elo is not None), None)
 
 
 def search_adjusted_elo(learner: Learner) -> float | None:
     """The latest rated champion's Elo, without what it owes to a change of the search version or of the scale."""
     ratings = learner.ladder_ratings
     on_ladder = [ratings[reign.sha256].elo for reign in learner.reigns if reign.sha256 in ratings]
-    old = next((reign for reign in reversed(learner.reigns) if reign.elo is not None), None)
-    if old is None or old.elo is None:
+    old_reign = next((reign for reign in reversed(learner.reigns) if reign.elo is not None), None)
+    if old_reign is None or old_reign.elo is None:
         return on_ladder[-1] if on_ladder else None
-    old_elo = old.elo - (learner.search_gain if old.search == learner.rated_search else 0.0)
+
+    old_elo = old_reign.elo - (learner.search_gain if old_reign.search == learner.rated_search else 0.0)
     if not on_ladder:
         return old_elo
     # The champion that has both ratings joins the scales.
-    joint_elo = ratings[old.sha256].elo if old.sha256 in ratings else on_ladder[0]
+    joint_elo = ratings[old_reign.sha256].elo if old_reign.sha256 in ratings else on_ladder[0]
     return old_elo + on_ladder[-1] - joint_elo

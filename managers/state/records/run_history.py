@@ -15,9 +15,9 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import AgentRating, TrainingOutcome, TrainingTask
 
 RUNS_MAX = 256
-RECENT_RUNS = 16  # are not thinned out, because their gauntlets may be pending
-RUN_SAMPLES_MAX = 32  # of one run
-SAMPLES_MAX = 1024  # of all runs
+RECENT_RUNS = 16  # this many latest runs are never thinned out, because their gauntlets may be pending
+RUN_SAMPLES_MAX = 32  # most loss samples of one run
+SAMPLES_MAX = 1024  # most loss samples of all runs together
 LANDMARK_WEIGHT = 8  # how much wider a gap is accepted to keep a run that is rated or changed a hyperparameter
 LOSSES = ("total", "policy", "value")
 LOSS_MAX = 1e6
@@ -54,12 +54,12 @@ class RunSummary(StateRecord):
     ended_at: Time
     steps: Count
     batch: Count
-    samples: Count  # that this run and all earlier ones have trained on
-    games: Count  # played before it was queued
+    samples: Count  # samples that this run and all earlier ones have trained on
+    games: Count  # games that had been played when the run was queued
     hyperparameters: dict[str, bool | float | str | None]
     validation: dict[str, float]  # by the names in LOSSES; empty without validation games
     elo: Elo | None = None  # the latest rating; the state has only those of the old scale here
-    elo_margin: float | None = None  # 95 %
+    elo_margin: float | None = None  # half-width of the 95 % interval
 
 
 class RunRecord(RunSummary):
@@ -75,10 +75,12 @@ def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated
     """Add a training job that has succeeded; `rated` are the nets that have a rating on the ladder."""
     runs = [*history, _build_record(history[-1] if history else None, job, curve)]
     if len(runs) > RUNS_MAX:
-        del runs[min(range(1, len(runs) - RECENT_RUNS), key=lambda index: _thinning_cost(runs, index, rated))]
+        droppable = range(1, len(runs) - RECENT_RUNS)
+        del runs[min(droppable, key=lambda index: _thinning_cost(runs, index, rated))]
     while sum(len(run.curve) for run in runs) > SAMPLES_MAX:
         longest = max(range(len(runs) - 1), key=lambda index: len(runs[index].curve))
-        runs[longest] = runs[longest].model_copy(update={"curve": runs[longest].curve[::-2][::-1]})
+        halved_curve = runs[longest].curve[::-2][::-1]  # counted from the end, to keep the final loss
+        runs[longest] = runs[longest].model_copy(update={"curve": halved_curve})
     return tuple(runs)
 
 
@@ -92,7 +94,7 @@ def apply_ratings(history: RunHistory, ratings: Iterable[AgentRating]) -> RunHis
 
 
 def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
-    """The history that finished jobs still show, for runs from before state schema 2; it has no training losses."""
+    """Rebuild the history of runs from before state schema 2 out of finished jobs. It has no training losses."""
     runs = list[RunRecord]()
     ratings = list[AgentRating]()
     for job in finished:
@@ -105,7 +107,7 @@ def rebuild_history(finished: Iterable[Job], game: str) -> RunHistory:
 
 
 def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSample]) -> RunRecord:
-    """A guest may have written the outcome and the curve, so the task limits their steps."""
+    """Build the record of a successful run. Its task caps the steps, since a guest may have reported them."""
     task = job.task
     outcome = job.outcome
     assert isinstance(task, TrainingTask), "the job is a training"
@@ -132,6 +134,7 @@ def _build_record(previous: RunRecord | None, job: Job, curve: Sequence[LossSamp
 
 
 def _thinning_cost(runs: Sequence[RunRecord], index: int, rated: Collection[str]) -> int:
+    """Return the gap that dropping a run would leave, weighted so that landmarks are dropped last."""
     before, run, after = runs[index - 1 : index + 2]
     is_rated = run.elo is not None or run.sha256 in rated
     is_landmark = is_rated or (run.arch, run.hyperparameters) != (before.arch, before.hyperparameters)

@@ -15,7 +15,7 @@ from managers.state.refusals import CommandRefused, RefusalCode
 from ringrift_core.config.settings_catalog import format_yaml_value
 
 KEYS_MAX = 512
-VALUES_BYTES_MAX = 16 << 10  # of all values as JSON: about three times what setting everything takes
+VALUES_BYTES_MAX = 16 << 10  # limit for all values as JSON; about three times what setting everything takes
 HISTORY_MAX = 50  # revisions
 
 SettingKey = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_.]{0,99}$")]
@@ -57,7 +57,7 @@ class SettingsRevision(StateRecord):
 
     @property
     def changes(self) -> tuple[str, ...]:
-        """Each change, for people."""
+        """A readable line for each changed setting."""
         assigned = (f"{key} = {format_yaml_value(value)}" for key, value in self.after.items())
         return (*assigned, *(f"{key} unset" for key in self.before if key not in self.after))
 

@@ -44,7 +44,7 @@ class SelfplayOpponent(StateRecord):
 
 
 class SelfplayTask(StateRecord):
-    """Play selfplay games with one model; `games` 0: until the job is stopped."""
+    """Play selfplay games with one model. If `games` is 0, play until the job is stopped."""
 
     kind: Literal["selfplay"] = "selfplay"
     game: Game
@@ -82,13 +82,14 @@ class TrainingTaskBase(StateRecord):
     kind: Literal["training"] = "training"
     game: Game
     parent: Digest | None = None
-    size: Name | None = None  # of a new net, or to which the parent grows
+    size: Name | None = None  # the size of a new net, or the size to which the parent grows
     seed: Seed
     steps: Annotated[int, Field(ge=1, lt=1 << 31)]
     rows_made: Count  # total when the job was queued; the next training counts its new samples from here
     games_made: Count
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
-    learning_rate: float = 2e-3  # defined in Hyperparameters, like the next one; named here to keep their place
+    # Hyperparameters defines these two; they are repeated here to keep the order of the stored fields.
+    learning_rate: float = 2e-3
     weight_decay: float = 1e-4
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
 
@@ -96,13 +97,15 @@ class TrainingTaskBase(StateRecord):
 class TrainingTask(Hyperparameters, TrainingTaskBase):
     """Train a candidate; without a gate it gets no gauntlet (RINGRIFT_SKIP_GAUNTLET)."""
 
-    root_share: Share = 0.2  # released versions read a command without it this way
+    root_share: Share = 0.2  # the default that released versions assume for a command without this field
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GauntletOptions | None = None
-    rival_size: Name | None = field_added_in_schema(2, None)  # of a larger net that competes with `size` in this run
+    # The size of a larger net that competes with `size` in this run.
+    rival_size: Name | None = field_added_in_schema(2, None)
     sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # None: same steps on any device
-    net_version: NetVersion = field_added_in_schema(2, 1)  # of a new net, or to which an older parent is converted
+    # The version of a new net, or the version to which an older parent is converted.
+    net_version: NetVersion = field_added_in_schema(2, 1)
 
     @property
     def recent_window(self) -> bool:
@@ -125,7 +128,7 @@ class TrainingChildTask(StateRecord):
 
 
 class TrainingHelperTask(TrainingChildTask):
-    """Share the work of a run, as one machine of a group in which that of the run has rank 0."""
+    """Share the work of a run as one machine of its group. The run's own machine has rank 0."""
 
     kind: Literal["helper"] = "helper"
     run_fence: Count  # a group belongs to one assignment of the run
@@ -164,7 +167,7 @@ class GauntletPartTask(StateRecord):
     of: GauntletTask  # that job's task
     row: Annotated[int, Field(ge=0, le=100)]  # index of the opponent
     first: Annotated[int, Field(ge=0, lt=1 << 31)]  # the first block
-    last: Annotated[int, Field(ge=1, lt=1 << 31)]  # the block after it
+    last: Annotated[int, Field(ge=1, lt=1 << 31)]  # the block after the last one to play
 
     @property
     def game(self) -> str:
@@ -179,8 +182,8 @@ class CanaryTask(StateRecord):
     game: Game
     model: Digest
     opponents: tuple[Model, ...]
-    number: Count  # within the reign; each number has its own openings
-    games: Annotated[int, Field(ge=2, le=10_000)]  # against each of them, in whole blocks
+    number: Count  # counts the canaries of a reign; each number has its own openings
+    games: Annotated[int, Field(ge=2, le=10_000)]  # games per opponent, in whole blocks
     seed: Seed
     search: SearchVersion = field_added_in_schema(2, 1)
 
@@ -202,15 +205,15 @@ class TrialDesign(StateRecord):
     players: Annotated[tuple[TrialPlayer, ...], Field(min_length=2, max_length=VARIANTS_MAX + 1)]  # the base first
     runs: tuple[TrainingTask, ...] = ()  # one for each player; none in a match experiment
     trials: Annotated[int, Field(ge=1, le=TRIALS_MAX)]
-    blocks: Annotated[int, Field(ge=1, lt=1 << 31)]  # that each variant plays in a trial
+    blocks: Annotated[int, Field(ge=1, lt=1 << 31)]  # blocks that each variant plays in a trial
     seed: Seed
     needs_gpu: bool = False
 
     @property
     def required_net_digests(self) -> tuple[str, ...]:
         """The digests of the existing nets that play, or from which the runs start."""
-        named = (*(player.net for player in self.players), *(run.parent for run in self.runs))
-        return tuple(dict.fromkeys(filter(None, named)))
+        digests = (*(player.net for player in self.players), *(run.parent for run in self.runs))
+        return tuple(dict.fromkeys(filter(None, digests)))
 
 
 class TrialTask(TrialDesign):
@@ -237,25 +240,25 @@ Task = Annotated[
 
 def required_nets(task: Task) -> tuple[str, ...]:
     """The digests of the nets that a job names, each once."""
-    named: list[str | None]
+    players: list[str | None]
     match task:
         case SelfplayTask():
-            named = [task.model, *(it.model for it in task.opponents)]
+            players = [task.model, *(opponent.model for opponent in task.opponents)]
         case TrainingTask():
-            named = [task.parent]
+            players = [task.parent]
         case GauntletTask():
-            named = [task.candidate, task.champion, *task.anchors]
+            players = [task.candidate, task.champion, *task.anchors]
         case GauntletPartTask():
-            named = [task.of.candidate, task.of.champion, *task.of.anchors]
+            players = [task.of.candidate, task.of.champion, *task.of.anchors]
         case CanaryTask():
-            named = [task.model, *task.opponents]
+            players = [task.model, *task.opponents]
         case RatingTask():
-            named = [task.model, *(link.sha256 for link in task.links)]
+            players = [task.model, *(link.sha256 for link in task.links)]
         case TrialTask():
-            named = [*task.required_net_digests]
+            players = [*task.required_net_digests]
         case TrainingChildTask():
-            named = []  # a helper gets its weights from the run, and a rival's are on its node
-    return tuple(dict.fromkeys(name for name in named if name is not None and name not in NET_FREE_EVALUATORS))
+            players = []  # a helper gets its weights from the run, and a rival's are on its node
+    return tuple(dict.fromkeys(name for name in players if name is not None and name not in NET_FREE_EVALUATORS))
 
 
 class AgentRating(StateRecord):
@@ -268,7 +271,7 @@ class AgentRating(StateRecord):
 
     @property
     def bound(self) -> None:
-        """One-sided results get no rating on this scale."""
+        """Always None, because one-sided results get no rating on this scale."""
 
 
 class SelfplayOutcome(StateRecord):
@@ -287,8 +290,8 @@ class TrainingOutcome(StateRecord):
     size_bytes: Annotated[int, Field(ge=1)]
     version: Annotated[int, Field(ge=1)]  # label: generation along its parents
     steps: Count
-    samples_total: Count  # drawn by it and its ancestors
-    rows: Count  # of its window
+    samples_total: Count  # samples drawn in training this net and its ancestors
+    rows: Count  # samples in the run's replay window
     evaluations: Count  # positions that nets evaluated in the selfplay it was trained on
     losses: dict[Name, float] = Field(default_factory=dict)  # on validation games, which are never trained on
     arch: NetSize = field_added_in_schema(2, "nano")  # as its checkpoint names it
@@ -346,14 +349,15 @@ class GauntletOutcome(StateRecord):
     rows: Annotated[tuple[GauntletMatchup, ...], Field(min_length=1)]
     ratings: tuple[AgentRating, ...] = ()
     ablations: Annotated[tuple[AblationResult, ...], Field(max_length=2)] = field_added_in_schema(3, ())
-    champion_share: Share | None = field_added_in_schema(3, None)  # in the gate, or else in the qualification
+    # Win rate against the champion in the gate, or else in the qualification.
+    champion_share: Share | None = field_added_in_schema(3, None)
 
 
 class GauntletPartOutcome(StateRecord):
     """A played part of a gauntlet, stored as a separate match on the node that played it."""
 
     kind: Literal["part"] = "part"
-    sha256: Digest  # of the file
+    sha256: Digest  # digest of the match file
     games: Annotated[int, Field(ge=1), Saturated]
 
 

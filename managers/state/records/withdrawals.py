@@ -3,7 +3,7 @@
 from managers.state.records.base import StateRecord, Text, Time
 from managers.state.refusals import CommandRefused, RefusalCode
 
-WITHDRAWALS_MAX = 1000  # that are remembered, the latest
+WITHDRAWALS_MAX = 1000  # only this many of the latest decisions are remembered
 
 
 class WithdrawalRecord(StateRecord):
@@ -18,7 +18,7 @@ class WithdrawalRecord(StateRecord):
 def add_withdrawal(
     table: dict[str, WithdrawalRecord], guest: str, withdrawal: WithdrawalRecord
 ) -> dict[str, WithdrawalRecord]:
-    """Record a decision; CommandRefused unless it is the latest, since a returning node may bring an old one."""
+    """Record a decision. Raise CommandRefused unless it is the latest, since a returning node may bring an old one."""
     if guest in table and withdrawal.at <= table[guest].at:
         raise CommandRefused(RefusalCode.NO_CHANGE)
     table = {**table, guest: withdrawal}

@@ -21,8 +21,7 @@ from managers.state.cluster_state import (
     snapshot_format_name,
 )
 from managers.state.records import jobs as queue
-from managers.state.records import learners as learn
-from managers.state.records import members, tasks
+from managers.state.records import learners, members, tasks
 from managers.state.records.base import append_bounded
 from managers.state.records.experiments import require_unfinished_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
@@ -36,7 +35,7 @@ from managers.state.reducers.counters import increment_lifetime_counts
 from managers.state.refusals import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
-CLIENTS_MAX = 4096  # whose last results are remembered
+CLIENTS_MAX = 4096  # the latest result is remembered for this many clients
 SEED_BITS = 62
 
 _log = logging.getLogger(__name__)
@@ -90,11 +89,14 @@ def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[Clust
     """Apply a command; return the new state and the result."""
     if not 1 <= command.version <= state.schema_version and not _is_schema_upgrade(state, command):
         return state, refusal_result(state, RefusalCode.UNKNOWN_VERSION, version=command.version)
-    known = state.answered.get(command.client)
-    if known is not None and command.sequence <= known.sequence:
-        if command.sequence == known.sequence:
-            return state, known.result
-        return state, refusal_result(state, RefusalCode.SUPERSEDED, client=command.client, sequence=known.sequence)
+
+    # A retried command gets its earlier result, and is not applied again.
+    previous = state.answered.get(command.client)
+    if previous is not None and command.sequence <= previous.sequence:
+        if command.sequence == previous.sequence:
+            return state, previous.result
+        return state, refusal_result(state, RefusalCode.SUPERSEDED, client=command.client, sequence=previous.sequence)
+
     change = WorkingState(state, seq=state.seq + 1, now=max(state.now, command.at))
     try:
         _check_epoch(state, command.epoch)
@@ -105,18 +107,25 @@ def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[Clust
         change.update(seq=change.seq, now=change.now)
         result = CommandResult(accepted=True, seq=change.seq, job=change.job, transitions=tuple(change.transitions))
     except CommandRefused as error:
-        change.state, result = state, CommandResult(accepted=False, seq=state.seq, refusal=error.refusal)
+        change.state = state
+        result = CommandResult(accepted=False, seq=state.seq, refusal=error.refusal)
     except Exception:  # noqa: BLE001 - apply is total (docs/design/state.md)
         # every replica fails on the same command, so an exception that escaped would stop all of them
         _log.exception("command %s of %s broke the reducer; it changes nothing", command.body.kind, command.client)
-        change.state, result = state, refusal_result(state, RefusalCode.INTERNAL_ERROR)
+        change.state = state
+        result = refusal_result(state, RefusalCode.INTERNAL_ERROR)
+
+    # Remember the result for retries, even if it is a refusal.
     latest = ClientLastResult(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
     answered = append_bounded(state.answered, command.client, latest, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
 
 
 def _is_schema_upgrade(state: ClusterState, command: commands.CommandEnvelope) -> bool:
-    """Whether a command of a newer version finalizes it; a refusal may leave no trace, as on older nodes."""
+    """Whether a command finalizes the schema version in which it is encoded.
+
+    The epoch is checked here already, so that a refused upgrade leaves no trace, just as on older nodes.
+    """
     return (
         isinstance(command.body, commands.FinalizeUpgrade)
         and command.version == command.body.schema_version
@@ -161,9 +170,10 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
     member = members.require_member(state.members, payload.node, payload.session)
     if member.draining:
         raise CommandRefused(RefusalCode.NODE_DRAINING, node=payload.node)
-    node = payload.node
-    session = payload.session
-    jobs = queue.assign(state.jobs, payload.job, node=node, session=session, fence=change.seq, now=change.now)
+
+    jobs = queue.assign(
+        state.jobs, payload.job, node=payload.node, session=payload.session, fence=change.seq, now=change.now
+    )
     change.update(jobs=jobs)
     _add_job_transition(change, TransitionKind.JOB_LEASED, payload.job)
 
@@ -191,6 +201,7 @@ def _cancel_orphaned_child_jobs(change: WorkingState) -> None:
 def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
     change.update(jobs=queue.complete(change.state.jobs, payload.job, payload.fence, payload.outcome, change.now))
     _add_job_transition(change, TransitionKind.JOB_SUCCEEDED, payload.job)
+
     job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
@@ -198,16 +209,16 @@ def _complete_job(change: WorkingState, payload: commands.Complete) -> None:
             learner = _append_run_history(change.state, job, payload.curve)
             _add_candidate_and_gauntlet(change, learner, job, task, outcome)
         case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
-            change.set_learner(learn.record_gauntlet_verdict(learner, task, outcome, change.now))
+            change.set_learner(learners.record_gauntlet_verdict(learner, task, outcome, change.now))
         case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
-            learner = learn.add_canary_results(learner, task, outcome, job.node, change.now)
-            change.set_learner(learn.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
+            learner = learners.add_canary_results(learner, task, outcome, job.node, change.now)
+            change.set_learner(learners.count_canary_job_games(learner, task, job.node, failed=False, at=change.now))
         case RatingTask() as task, RatingOutcome() as outcome:
-            change.set_learner(learn.add_ladder_rating(learner, task.model, outcome, job.node, change.now))
+            change.set_learner(learners.add_ladder_rating(learner, task.model, outcome, job.node, change.now))
         case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
-            pass  # selfplay: its games are counted by ReportSelfplayCount; a part: they count in its gauntlet
+            pass  # selfplay games are counted by ReportSelfplayCount, and those of a part by its gauntlet
 
 
 def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
@@ -224,13 +235,14 @@ def _add_candidate_and_gauntlet(
 ) -> None:
     if outcome.candidate in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
-    learner = learn.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
-    trained = {"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
-    learner = learner.model_copy(update={**trained, "lost_rows": 0, "lost_games": 0})
+    learner = learners.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
+    watermarks = {"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
+    learner = learner.model_copy(update={**watermarks, "lost_rows": 0, "lost_games": 0})
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
         learner = learner.model_copy(update={"current": outcome.candidate})
     change.set_learner(learner)
     change.add_transition(TransitionKind.CANDIDATE_ADDED, game=job.game, job=job.id)
+
     if task.gate is not None:
         _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, derive_seed(job.id, change.seq))
 
@@ -239,9 +251,11 @@ def _queue_next_gauntlet(
     change: WorkingState, game: str, candidate: str, gate: tasks.GauntletOptions, seed: int
 ) -> None:
     state = change.state
-    learner, task = learn.build_gauntlet_task(state.learner(game), candidate, gate, seed, state.common_search_version)
+    learner, task = learners.build_gauntlet_task(
+        state.learner(game), candidate, gate, seed, state.common_search_version
+    )
     change.set_learner(learner)
-    change.queue_job(task, gate.priority, 1, gate.attempts_max)
+    change.queue_job(task, gate.priority, cores=1, attempts_max=gate.attempts_max)
 
 
 def _fail_job(change: WorkingState, payload: commands.Fail) -> None:
@@ -249,12 +263,13 @@ def _fail_job(change: WorkingState, payload: commands.Fail) -> None:
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
     if isinstance(job.task, tasks.CanaryTask):
         learner = change.state.learner(job.game)
-        change.set_learner(learn.count_canary_job_games(learner, job.task, job.node, failed=True, at=change.now))
+        change.set_learner(learners.count_canary_job_games(learner, job.task, job.node, failed=True, at=change.now))
+
     cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
     jobs = queue.fail(change.state.jobs, job.id, job.fence, payload.reason, change.now, cause=cause, retry_at=retry_at)
     # Only after the last attempt: the nodes that hold the games may just be restarting.
     if payload.available is not None and isinstance(job.task, tasks.TrainingTask) and job.id not in jobs.active:
-        change.set_learner(learn.write_off_lost_games(change.state.learner(job.game), job.task, payload.available))
+        change.set_learner(learners.write_off_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)
     _add_job_end_transition(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
 
@@ -276,20 +291,24 @@ def _expire_leases(change: WorkingState, payload: commands.ExpireLeases) -> None
 
 
 def _revoke_leases(change: WorkingState, node: str, session: int, cause: JobEndCause) -> None:
-    jobs, gone = queue.revoke_node_leases(change.state.jobs, node, session, cause, change.now)
+    jobs, lost_jobs = queue.revoke_node_leases(change.state.jobs, node, session, cause, change.now)
     change.update(jobs=jobs)
-    for job in gone:
+    for job in lost_jobs:
         _add_job_end_transition(change, job, TransitionKind.JOB_LOST, node)
 
 
 def _add_job_end_transition(change: WorkingState, name: str, what: TransitionKind, node: str | None = None) -> None:
-    """Record that a job, taken from `node`, was requeued (`what`) or ended without success, so without a verdict."""
+    """Record that an attempt on `node` ended without success.
+
+    The transition is `what`, or JOB_FAILED if the job has failed for good. A gauntlet that will not be retried leaves
+    its candidate unjudged.
+    """
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
     _add_job_transition(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
     if job.status is not JobStatus.QUEUED and isinstance(job.task, tasks.GauntletTask):
         learner = change.state.learner(job.game)
-        change.set_learner(learn.record_aborted_gauntlet(learner, job.task.candidate, job))
+        change.set_learner(learners.record_aborted_gauntlet(learner, job.task.candidate, job))
 
 
 def _add_job_transition(change: WorkingState, what: TransitionKind, name: str, node: str | None = None) -> None:
@@ -304,7 +323,7 @@ def _add_job_transition(change: WorkingState, what: TransitionKind, name: str, n
 
 def _update_selfplay_count(change: WorkingState, payload: commands.ReportSelfplayCount) -> None:
     members.require_member(change.state.members, payload.node)
-    change.set_learner(learn.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
+    change.set_learner(learners.update_data_count(change.state.learner(payload.game), payload.node, payload.count))
     change.add_transition(TransitionKind.DATA_COUNTED, game=payload.game, node=payload.node)
 
 
@@ -313,7 +332,7 @@ def _qualify_candidate(change: WorkingState, payload: commands.QualifyCandidate)
     if not isinstance(job.task, tasks.GauntletTask) or job.task.champion is None:
         raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
     learner = change.state.learner(job.game)
-    change.set_learner(learn.make_candidate_current(learner, job.task, games=payload.games, wins=payload.wins))
+    change.set_learner(learners.make_candidate_current(learner, job.task, games=payload.games, wins=payload.wins))
 
 
 def _queue_gauntlet(change: WorkingState, payload: commands.QueueGauntlet) -> None:
@@ -325,8 +344,8 @@ def _add_net(change: WorkingState, payload: commands.AddNet) -> None:
     if payload.sha256 in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=payload.sha256[:16])
     fields = payload.model_dump(exclude={"kind", "game"})
-    net = learn.NetRecord(**fields, at=change.now, job=None, status=learn.NetStatus.UNJUDGED)
-    change.set_learner(learn.with_net(learner, net))
+    net = learners.NetRecord(**fields, at=change.now, job=None, status=learners.NetStatus.UNJUDGED)
+    change.set_learner(learners.with_net(learner, net))
     change.add_transition(TransitionKind.CANDIDATE_ADDED, game=payload.game)
 
 
@@ -338,7 +357,7 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
     learner = change.state.learner(payload.game)
     gauntlet = change.state.jobs.find_finished_gauntlet(payload.candidate, payload.evidence)
     task = None if gauntlet is None else gauntlet.task
-    reign = learn.Reign(
+    reign = learners.Reign(
         sha256=payload.candidate,
         seq=change.seq,
         at=change.now,
@@ -349,13 +368,13 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
         search=task.search if isinstance(task, tasks.GauntletTask) else change.state.common_search_version,
     )
     baselines = find_heuristic_baselines(change.state, payload.game, payload.candidate, payload.evidence)
-    change.set_learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
+    change.set_learner(learners.promote(learner, reign, expected=payload.expected, baselines=baselines))
     change.add_transition(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
 
 
 def find_heuristic_baselines(
     state: ClusterState, game: str, candidate: str, evidence: str | None
-) -> tuple[learn.ChampionGauntletBaseline, ...]:
+) -> tuple[learners.ChampionGauntletBaseline, ...]:
     """A net's results against the heuristic in the gauntlet that promotes it; canary games are compared with them."""
     players = ConfigKey.parse(game).players
     for job in reversed(state.jobs.finished.values()):
@@ -365,7 +384,7 @@ def find_heuristic_baselines(
             and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
         ):
             return tuple(
-                learn.ChampionGauntletBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
+                learners.ChampionGauntletBaseline(opponent=matchup.sha256, blocks=matchup.blocks)
                 for matchup in job.outcome.rows
                 if matchup.opponent == "heuristic" and any(matchup.blocks) and len(matchup.blocks) == players + 1
             )
@@ -373,7 +392,7 @@ def find_heuristic_baselines(
 
 
 def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
-    rollback = learn.RollbackRecord(
+    rollback = learners.RollbackRecord(
         from_sha256=payload.expected,
         to_sha256=payload.to,
         seq=change.seq,
@@ -383,19 +402,19 @@ def _roll_back(change: WorkingState, payload: commands.RollBack) -> None:
         metrics=payload.metrics,
     )
     learner = change.state.learner(payload.game)
-    change.set_learner(learn.roll_back(learner, rollback, change.state.common_search_version))
+    change.set_learner(learners.roll_back(learner, rollback, change.state.common_search_version))
     change.add_transition(TransitionKind.CHAMPION_ROLLED_BACK, game=payload.game)
 
 
 def _set_sync_strategy(change: WorkingState, payload: commands.SetSyncStrategy) -> None:
-    override = learn.NetSyncStrategyOverride(sha256=payload.sha256, strategy=payload.strategy)
+    override = learners.NetSyncStrategyOverride(sha256=payload.sha256, strategy=payload.strategy)
     change.set_learner(change.state.learner(payload.game).model_copy(update={"sync_override": override}))
 
 
 def _set_user_baseline(change: WorkingState, payload: commands.SetBaseline) -> None:
     learner = change.state.learner(payload.game)
-    net = learn.require_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
-    change.set_learner(learn.with_net(learner, net))
+    net = learners.require_net(learner, payload.sha256).model_copy(update={"user_baseline": payload.baseline})
+    change.set_learner(learners.with_net(learner, net))
 
 
 def _set_rollback_hold(change: WorkingState, payload: commands.SuspendAutoRollbacks) -> None:
@@ -522,7 +541,8 @@ def _adopt_variant(change: WorkingState, payload: commands.AdoptVariant) -> None
 
 def derive_seed(name: str, seq: int) -> int:
     """Derive a seed from a name and a seq; the same on every node."""
-    return int.from_bytes(hashlib.sha256(f"{name}/{seq}".encode()).digest()[:8], "big") >> (64 - SEED_BITS)
+    digest = hashlib.sha256(f"{name}/{seq}".encode()).digest()
+    return int.from_bytes(digest[:8], "big") >> (64 - SEED_BITS)
 
 
 _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {

@@ -13,7 +13,7 @@ from managers.state.schema1 import (
 
 
 def upgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayload:
-    """What a command of version 1 means in `state`, which may have any schema."""
+    """Convert a command of version 1 to typed fields, for a state of any schema."""
     payload = guests.upgrade_command(payload)
     payload = end_causes.upgrade_command(payload)
     payload = architectures.upgrade_command(payload, state)
@@ -21,7 +21,7 @@ def upgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayl
 
 
 def downgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPayload:  # noqa: ARG001
-    """A command as version 1 encodes it; what version 1 cannot express is left in place."""
+    """Convert a command to the encoding of version 1. What that cannot express is left in place."""
     payload = guests.downgrade_command(payload)
     payload = end_causes.downgrade_command(payload)
     payload = architectures.downgrade_command(payload)
@@ -31,17 +31,17 @@ def downgrade_command(payload: CommandPayload, state: ClusterState) -> CommandPa
 
 
 def upgrade_result(result: CommandResult) -> CommandResult:
-    """A result as a voter sends it for a command of version 1, with typed fields."""
+    """Convert a voter's result for a command of version 1 to typed fields."""
     return refusals.upgrade_result(result)
 
 
 def downgrade_result(result: CommandResult) -> CommandResult:
-    """A result as schema 1 encodes it."""
+    """Convert a result to the encoding of schema 1."""
     return refusals.downgrade_result(result)
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:
-    """A parsed snapshot of schema 1, with typed fields."""
+    """Convert a parsed snapshot of schema 1 to typed fields."""
     state = guests.upgrade_state(state)
     state = rivals.upgrade_state(state)
     state = end_causes.upgrade_state(state)
@@ -51,7 +51,7 @@ def upgrade_state(state: ClusterState) -> ClusterState:
 
 
 def downgrade_state(state: ClusterState) -> ClusterState:
-    """A state as schema 1 encodes it, with all newer fields at their defaults."""
+    """Convert a state to the encoding of schema 1, with all newer fields at their defaults."""
     state = guests.downgrade_state(state)
     state = rivals.downgrade_state(state)
     state = end_causes.downgrade_state(state)

@@ -20,7 +20,7 @@ LOSS_MESSAGES: Mapping[JobEndCause | None, str] = {
 }
 LOSS_CAUSES = {sentence: cause for cause, sentence in LOSS_MESSAGES.items()}
 MEMORY_PREFIX = "out of memory: "
-MEMORY_PHRASES = (  # of release 0.1.0, which has no prefix
+MEMORY_PHRASES = (  # release 0.1.0 wrote these without the prefix
     "not enough memory",
     " GB of memory, more than the ",
     "the system may be short of memory",
@@ -88,7 +88,7 @@ def _downgrade_net(net: NetRecord, _game: str) -> NetRecord:
 
 
 def _decode_reason(reason: str, status: JobStatus) -> tuple[str, JobEndCause | None]:
-    """The message and the cause in a job's reason. A person may have written that of a cancelled job."""
+    """Split a job's reason into message and cause. A cancelled job's reason may be a person's, so it is not parsed."""
     if status in {JobStatus.QUEUED, JobStatus.LOST} and reason in LOSS_CAUSES:
         return "", LOSS_CAUSES[reason]
     if status in {JobStatus.QUEUED, JobStatus.FAILED} and _is_out_of_memory(reason):
@@ -107,7 +107,7 @@ def _is_out_of_memory(reason: str) -> bool:
 
 
 def _find_reporting_nodes(state: ClusterState) -> dict[str, str]:
-    """By job: the node that last sent a command about it."""
+    """Map each job to the node that last sent a command about it."""
     nodes = {}
     for client in state.answered:  # the latest one last
         session, _, attempt = client.partition("/jobs/")

@@ -40,11 +40,11 @@ from managers.state.reducers.apply_command import apply
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")
 INVITED_PREFIX = "guest.00"
-SESSION_MIN = 100_000_000_000  # of a node, in milliseconds
+SESSION_MIN = 100_000_000_000  # real sessions are start times in milliseconds; a lower number is a token's expiry
 ADMIN_ROLE_PREFIX = "ADMIN_TOKEN."
 ADMIN_LEASE_S = 1.0
 RENTER_ROLE = "RENTER"
-RENTER_ABSENCE_MAX_S = 86_400.0  # for which rented machines may outlast the lease of their renter
+RENTER_ABSENCE_MAX_S = 86_400.0  # rented machines may outlast the lease of their renter by this long
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ def new_guest_name(origin: GuestOrigin) -> str:
 
 
 def upgrade_command(payload: CommandPayload) -> CommandPayload:
-    """The typed command for one that has exactly the old encoding."""
+    """Convert a command to its typed form, provided that converting back gives exactly the same command."""
     typed: CommandPayload = payload
     if isinstance(payload, Join) and _is_token_entry(payload):
         if payload.spot:
@@ -85,7 +85,7 @@ def upgrade_command(payload: CommandPayload) -> CommandPayload:
 
 
 def downgrade_command(payload: CommandPayload) -> CommandPayload:
-    """The old encoding of a command."""
+    """Convert a command to its encoding in schema 1."""
     match payload:
         case Join() if is_guest_name(payload.node):
             return payload.model_copy(update={"origin": NodeTrustOrigin.OWN})
@@ -114,6 +114,7 @@ def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[Cluste
         if after.members == state.members:  # readers cache by the identity of this table
             after = after.model_copy(update={"members": state.members})
         return after, result
+
     after, result = apply(state, command)
     if after.schema_version == 1 and _has_recent_renter(after) != _has_recent_renter(state):
         after = upgrade_state(_fold_tokens_into_tables(after))
@@ -125,6 +126,7 @@ def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[Cluste
 
 def upgrade_state(state: ClusterState) -> ClusterState:
     """Move the encoded facts to typed fields."""
+    # Split the table of members into real members, invitations and view tokens.
     is_renting = _has_recent_renter(state)
     members = dict[str, Member]()
     invitations = dict[str, GuestInvitation]()
@@ -144,6 +146,7 @@ def upgrade_state(state: ClusterState) -> ClusterState:
             view_tokens[name] = ViewToken(
                 name=name, digest=member.public_key, created_at=member.joined_at, expires_at=member.session
             )
+
     roles = enumerate(state.roles.items())
     admin_entries = {name: (position, role) for position, (name, role) in roles if name.startswith(ADMIN_ROLE_PREFIX)}
     former = set[str]().union(*(learner.data for learner in state.learners.values())) - members.keys()
@@ -171,7 +174,10 @@ def downgrade_state(state: ClusterState) -> ClusterState:
 
 
 def _fold_tokens_into_tables(state: ClusterState) -> ClusterState:
-    """The typed fields decide which tokens exist, because a restore or a recovery removes tokens there."""
+    """Put the tokens back into the tables of members and roles.
+
+    The typed fields decide which tokens exist, because a restore or a recovery removes tokens there.
+    """
     tokens = {name: state.schema1_members[name] for name in (*state.invitations, *state.view_tokens)}
     return state.model_copy(
         update={
@@ -196,7 +202,7 @@ def _insert_at_positions(table: dict[str, T], entries: dict[str, tuple[int, T]])
 
 
 def _is_token_entry(record: Member | Join) -> bool:
-    """A record with cores stays a member, because an earlier leader may have assigned jobs to it."""
+    """Whether a member record stands for a token. One with cores never does, since it may have been given jobs."""
     return record.session < SESSION_MIN and not record.cores and is_guest_name(record.node)
 
 
@@ -210,7 +216,10 @@ def _decode_origin(node: str, *, is_renting: bool) -> NodeTrustOrigin:
 
 
 def _decode_guest_origin(node: str, *, is_renting: bool) -> GuestOrigin:
-    """Release 0.2.0 named invited guests like rented ones; in a cluster that does not rent, all are invited."""
+    """Read a guest's origin from its name.
+
+    Release 0.2.0 named invited guests like rented ones, so in a cluster that does not rent, all count as invited.
+    """
     return NodeTrustOrigin.RENTED if is_renting and not node.startswith(INVITED_PREFIX) else NodeTrustOrigin.INVITED
 
 

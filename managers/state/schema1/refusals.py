@@ -116,7 +116,7 @@ def _convert_refusals(state: ClusterState, convert: Callable[[CommandResult], Co
 
 @cache
 def _sentence_pattern(code: RefusalCode) -> re.Pattern[str]:
-    """The inverse of formatting a sentence: the groups of any match format to the same text again."""
+    """Compile a pattern that extracts the parameters from a sentence, such that they format to the same text."""
     pattern = ""
     seen = set[str]()
     for literal, name, _, _ in Formatter().parse(SENTENCES[code]):
