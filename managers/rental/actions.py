@@ -5,13 +5,13 @@ from managers.rental.ledger_updates import with_phase
 from managers.rental.limits import ALIVE, budget_runway_s
 
 EXPIRY_S = 3600.0  # how long a provider keeps a machine without a renewal
-EARLY_S = 300.0  # by which it may end later than the money
-DESTROY_S = 120.0  # in which a destroyed machine normally leaves its provider's list
+EARLY_S = 300.0  # a machine's scheduled end may be this much later than the end of the budget
+DESTROY_S = 120.0  # a destroyed machine normally leaves its provider's list within this time
 
 
 def machines_to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
     """Machines to destroy now, the most urgent first; the request is repeated every `again_s` until they are gone."""
-    ending = (it for it in ledger.rentals.values() if it.phase is RentalPhase.ENDING and it.machine_id)
+    ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.machine_id)
     due = (rental for rental in ending if now - rental.called_at >= again_s)
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
 
@@ -21,7 +21,10 @@ def explain_runaway_cost_risk(ledger: Ledger, now: float) -> str:
     for provider in sorted({rental.provider for rental in ledger.rentals.values()}):
         if error := ledger.account_status(provider).trouble:
             return f"cannot list the machines at {provider}: {error}"
-    ending = (it for it in ledger.rentals.values() if it.phase is RentalPhase.ENDING and it.is_still_billed)
+
+    ending = (
+        rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_still_billed
+    )
     ended_before = now - DESTROY_S - 2 * ledger.listing_allowance_s
     late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
     others = f" and {len(late) - 1} more" if len(late) > 1 else ""
@@ -30,18 +33,18 @@ def explain_runaway_cost_risk(ledger: Ledger, now: float) -> str:
 
 def machines_to_drain(ledger: Ledger) -> list[Rental]:
     """Machines whose nodes are to hand over their work and their files."""
-    return [it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING]
+    return [rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.DRAINING]
 
 
 def shutdowns_to_postpone(ledger: Ledger, now: float) -> tuple[list[Rental], float]:
-    """Machines whose scheduled termination should be moved, and the new time (unix seconds).
+    """Return the machines whose scheduled termination should be moved, and the new time in unix seconds.
 
-    So they end without us, when the money does or an hour after the last node that rents.
+    If the renter goes away, the provider thus ends them when the budget runs out, or after an hour at the latest.
     """
     until = now + min(EXPIRY_S, budget_runway_s(ledger))
-    alive = [it for it in ledger.rentals.values() if it.phase in ALIVE and it.machine_id]
+    alive = [rental for rental in ledger.rentals.values() if rental.phase in ALIVE and rental.machine_id]
     alive.sort(key=lambda rental: rental.kept_until or rental.planned_at + EXPIRY_S)
-    return [it for it in alive if not until - EXPIRY_S / 3 <= it.kept_until <= until + EARLY_S], until
+    return [rental for rental in alive if not until - EXPIRY_S / 3 <= rental.kept_until <= until + EARLY_S], until
 
 
 def record_destroy_call(ledger: Ledger, rental: Rental, now: float) -> Ledger:
@@ -71,6 +74,6 @@ def mark_resumed(ledger: Ledger, rental: Rental, now: float) -> Ledger:
 
 
 def _update_rental(ledger: Ledger, name: str, changes: dict[str, float]) -> Ledger:
-    """The ledger with a changed rental, unless that is gone meanwhile."""
+    """Change the fields of a rental. Do nothing if it has left the ledger in the meantime."""
     present = ledger.rentals.get(name)
     return ledger if present is None else ledger.with_rentals(present.model_copy(update=changes))

@@ -22,16 +22,16 @@ from managers.rental.useful_machines import PROBES
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 
-USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
-LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings
-CLOSED_S = 600.0  # before a provider that needs a person to act is tried again
+USEFUL_STARTS = 2  # a machine is rented only if the budget lasts for this multiple of the longest start
+LISTED_S = 180.0  # renting needs a machine list at most this old, plus the time for two listings
+CLOSED_S = 600.0  # pause before retrying a provider that needs a person to act
 HOST_BAN_S = (3600.0, FORGIVEN_S)  # how long a host is left out after its first failed start, and after later ones
-FAILURES = 3  # machines in a row that did not start, or did nothing; then there is a pause before the next one
-PAUSE_S = 60.0  # doubles with each further one
+FAILURES = 3  # renting pauses after this many machines in a row have failed to start or stayed idle
+PAUSE_S = 60.0  # the first such pause, which doubles with each further failure
 PAUSE_MAX_S = 3600.0
-MEASURED_H = 0.5  # machine-hours of a kind that say how fast it is
-TRIED = 2  # machines of a kind that is not measured, while others are
-RENTAL_H = 10.0  # over which the cost of setting up a machine is spread when offers are compared
+MEASURED_H = 0.5  # a kind of machine counts as measured after this many machine-hours
+TRIED = 2  # this many machines of an unmeasured kind rank like the best measured kind
+RENTAL_H = 10.0  # offers are compared with their setup cost spread over this many hours
 NO_OFFERS = "no available machine matches the plan and the hardware requirements"
 
 
@@ -44,7 +44,7 @@ class MatchedOffer:
 
     @property
     def price(self) -> float:
-        """Dollars per hour, at least a little: what is free may cost something after all."""
+        """Dollars per hour, with a small floor, since an offer that is listed as free may still cost something."""
         return max(self.offer.dollars_per_hour, 0.001)
 
     @property
@@ -72,14 +72,14 @@ class _PlanUsageTotals:
 
 
 class AutoScaler:
-    """Remembers whether there was work at the last check."""
+    """Decides how many machines to rent and chooses their offers."""
 
     def __init__(self, settings: RentalSettings) -> None:
         self._settings = settings
-        self._had_work = False  # at the last check
+        self._had_work = False  # whether the cluster had work at the last check
 
     def decide_scale_up(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
-        """How many machines to rent now at most, and why not more; call it once for each check."""
+        """Return the most machines to rent now, and the reason if that is 0. Call it once for each check."""
         had_work = self._had_work
         self._had_work = bool(cluster.work)
         count, message = self.count_rentable_machines(ledger, cluster, now)
@@ -88,7 +88,7 @@ class AutoScaler:
         return min(self._settings.nodes_per_check, count), message
 
     def count_rentable_machines(self, ledger: Ledger, cluster: ClusterView, now: float) -> tuple[int, str]:
-        """How many more machines are allowed and useful; if none, why."""
+        """Return how many more machines are allowed and useful, and the reason if that is 0."""
         plan = ledger.plan
         count = len(ledger.rentals)
         useful = count_useful_machines(ledger, cluster)
@@ -115,34 +115,37 @@ class AutoScaler:
             message = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
         elif max(ledger.failed_starts, ledger.useless) < FAILURES:
             return useful - count, ""
-        elif (probes := PROBES - sum(it.planned_at > ledger.failed_at for it in ledger.rentals.values())) > 0:
-            return min(probes, useful - count), ""
         else:
+            # After failures in a row, only a few machines at a time test whether renting works again.
+            probes = sum(rental.planned_at > ledger.failed_at for rental in ledger.rentals.values())
+            if probes < PROBES:
+                return min(PROBES - probes, useful - count), ""
             message = f"several machines in a row have failed; waiting to see whether the next {PROBES} work"
         return 0, message
 
     def best_offer(
         self, ledger: Ledger, choices: Iterable[MatchedOffer], now: float
     ) -> tuple[MatchedOffer | None, str]:
-        """The best choice that the plan allows; if there is none, why the best one is not allowed."""
+        """Return the best choice that the plan allows, or None and the reason why the best one is not allowed."""
         selected, message = self.select_offers(ledger, choices, 1, now)
         return next(iter(selected), None), message
 
     def preview_offers(
         self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
     ) -> list[MatchedOffer]:
-        """What would be rented if there were a budget."""
+        """Return the choices that would be rented if there were a budget."""
         return self.select_offers(ledger, choices, count, now)[0]
 
     def select_offers(
         self, ledger: Ledger, choices: Iterable[MatchedOffer], count: int, now: float
     ) -> tuple[list[MatchedOffer], str]:
-        """The best `count` choices that the plan allows together; if there are fewer, why."""
+        """Return the best `count` choices that the plan allows together, and the reason if there are fewer."""
         selected = list[MatchedOffer]()
         totals = _PlanUsageTotals(ledger)
         reason = ""
         for choice in rank_offers(ledger, choices):
-            for _ in range(min(count - len(selected), count if choice.offer.is_pool else 1)):
+            available = count if choice.offer.is_pool else 1
+            for _ in range(min(count - len(selected), available)):
                 message = _offer_rejection(ledger, choice, now) or self._plan_violation(ledger.plan, totals, choice)
                 if message:
                     reason = reason or message
@@ -154,7 +157,9 @@ class AutoScaler:
 
     def machines_to_resume(self, ledger: Ledger, cluster: ClusterView) -> list[Rental]:
         """Machines that are draining only for lack of work, now that work is available again."""
-        draining = (it for it in ledger.rentals.values() if it.phase is RentalPhase.DRAINING and it.may_return)
+        draining = (
+            rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.DRAINING and rental.may_return
+        )
         can_resume = cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals))
         return list(draining) if can_resume else []
 
@@ -166,17 +171,18 @@ class AutoScaler:
         request = choice.request
         meter = TrafficCostMeter.start(choice.offer.traffic_price, 0.0)
         rate = totals.rate + choice.offer.dollars_per_hour
-        same = totals.machines[request.label]
+        entry_count = totals.machines[request.label]
         if exceeds_limit(rate, plan.max_dollars_per_hour):
             return (
                 f"the total cost would be {rate:.2f} dollars per hour (maximum {plan.max_dollars_per_hour:g}); "
                 "raise rental.max_dollars_per_hour to rent more"
             )
-        if request.max_nodes is not None and same >= request.max_nodes:
-            return f"{same} machines of this kind are rented (maximum {request.max_nodes})"
-        least_s = self._min_runway_s(totals.machines.total() + 1)
-        needed = (rate + totals.traffic_rate) * least_s / HOUR_S + meter.dollars_until(least_s)
-        if plan.budget_dollars and totals.dollars + needed > plan.budget_dollars:
+        if request.max_nodes is not None and entry_count >= request.max_nodes:
+            return f"{entry_count} machines of this kind are rented (maximum {request.max_nodes})"
+
+        runway_s = self._min_runway_s(totals.machines.total() + 1)
+        needed_dollars = (rate + totals.traffic_rate) * runway_s / HOUR_S + meter.dollars_until(runway_s)
+        if plan.budget_dollars and totals.dollars + needed_dollars > plan.budget_dollars:
             return "the remaining budget is too small for another machine"
         return ""
 
@@ -194,30 +200,30 @@ def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
 
 
 def rank_offers(ledger: Ledger, choices: Iterable[MatchedOffer]) -> list[MatchedOffer]:
-    """The choices, those with most games for their money first, then the cheapest."""
+    """Sort the choices by games per dollar, the best first, and equal ones by price."""
     by_price = sorted(choices, key=lambda choice: choice.price_with_traffic)
-    speeds = {kind: it.games / it.hours for kind, it in ledger.stats_by_type.items() if it.hours >= MEASURED_H}
-    known = (
-        speeds[machine_type(it.offer)] / it.price_with_traffic for it in by_price if machine_type(it.offer) in speeds
-    )
-    best = max(known, default=0.0)
+    speeds = {
+        kind: stats.games / stats.hours for kind, stats in ledger.stats_by_type.items() if stats.hours >= MEASURED_H
+    }
+    measured = (choice for choice in by_price if machine_type(choice.offer) in speeds)
+    best = max((speeds[machine_type(choice.offer)] / choice.price_with_traffic for choice in measured), default=0.0)
     machines = Counter(rental.kind for rental in ledger.rentals.values())
 
-    def worth(choice: MatchedOffer) -> float:
+    def games_per_dollar(choice: MatchedOffer) -> float:
         kind = machine_type(choice.offer)
         if kind in speeds:
             return speeds[kind] / choice.price_with_traffic
         machines[kind] += 1
         return best if machines[kind] <= TRIED else 0.0
 
-    scored = [(worth(choice), choice) for choice in by_price]
+    scored = [(games_per_dollar(choice), choice) for choice in by_price]
     return [choice for _, choice in sorted(scored, key=lambda pair: -pair[0])]
 
 
 def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
     offer = choice.offer
     account = ledger.account_status(choice.offer.provider)
-    bad = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
+    bad_host = ledger.bad_hosts.get(host_key(offer.provider, offer.host))
     if now - account.listed_at > LISTED_S + 2 * ledger.listing_allowance_s:
         return f"cannot list the machines at {offer.provider}: {account.trouble or 'they were not listed yet'}"
     if account.closed_at and now - account.closed_at < CLOSED_S:
@@ -226,7 +232,7 @@ def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
         return "it is too expensive"
     if choice.price_with_traffic > 2 * choice.price:
         return "the traffic of the best remaining offer would cost more than the machine"
-    if bad is not None and now - bad.at < HOST_BAN_S[min(bad.failures, len(HOST_BAN_S)) - 1]:
+    if bad_host is not None and now - bad_host.at < HOST_BAN_S[min(bad_host.failures, len(HOST_BAN_S)) - 1]:
         return "machines from this host recently failed to start, were faulty, or cost more than advertised"
     return ""
 
@@ -238,7 +244,7 @@ def _failure_backoff_reason(ledger: Ledger, now: float) -> str:
     left_s = ledger.failed_at + pause_s - now
     if not pause_s or left_s <= 0:
         return ""
-    what = "stayed idle although there was work, or were faulty"
+    problem = "stayed idle although there was work, or were faulty"
     if ledger.failed_starts == failures:
-        what = "failed to start or were too expensive"
-    return f"{failures} machines in a row {what}; trying again in {left_s:.0f} s"
+        problem = "failed to start or were too expensive"
+    return f"{failures} machines in a row {problem}; trying again in {left_s:.0f} s"

@@ -12,10 +12,10 @@ class RentedNodeActivity:
 
     is_heard: bool
     is_busy: bool = False  # runs a job that takes long to show a result, such as a training run
-    games: int = 0  # that it has played
+    games: int = 0  # number of games that the node has played
     is_withdrawn: bool = False  # its games failed verification
     gpu_computes: bool | None = None  # None: unknown, or no job needs a GPU
-    traffic: TrafficReading | None = None  # the latest
+    traffic: TrafficReading | None = None  # the latest reading of its network counters
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,8 +24,8 @@ class ClusterView:
 
     nodes: Mapping[str, RentedNodeActivity] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing
-    elo: float = 0.0  # by which the champions are above the heuristic, all together
+    elo: float = 0.0  # the sum of all champions' Elo above the heuristic
     join_problem: str = ""  # why a new machine could not join; "": nothing is known to prevent it
     useful_machines: int | None = None  # rented machines that the cluster can use; None: any number
     limit_reason: str = ""  # why it cannot use more
-    count_delay_s: float = 0.0  # by which `games` may lag in a large cluster
+    count_delay_s: float = 0.0  # how far the game counts may lag behind in a large cluster

@@ -23,7 +23,7 @@ class MachineCosts(StateRecord):
     kind: Text
     phase: RentalPhase
     dollars_per_hour: Dollars
-    dollars: Dollars  # so far
+    dollars: Dollars  # spent on this machine so far
     games: Count
     why: Text = ""  # why it is being released
 
@@ -42,17 +42,17 @@ class MachineTypeCosts(StateRecord):
 class CostReport(StateRecord):
     """What the cluster rents."""
 
-    node: Name | None = None  # that rents; null: none does
+    node: Name | None = None  # the node that rents, or null if none does
     plan: RentalPlan = RentalPlan()
     dollars: Dollars = 0.0  # spent so far
     dollars_per_hour: Dollars = 0.0
     dollars_per_day: Dollars = 0.0
-    lasts_h: float | None = None  # until the budget is used up; null: nothing is rented
+    lasts_h: float | None = None  # hours until the budget is used up, or null if nothing is rented
     machines: tuple[MachineCosts, ...] = ()
     kinds: tuple[MachineTypeCosts, ...] = ()
     waits: Text = ""  # why no more machines are rented
-    would_rent: tuple[Text, ...] = ()  # if there were a budget
-    troubles: tuple[Text, ...] = ()  # with providers
+    would_rent: tuple[Text, ...] = ()  # the offers that would be rented if there were a budget
+    troubles: tuple[Text, ...] = ()  # errors from providers
     nothing_left: bool = False  # lists of all providers have proven that this cluster has no machine
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
     traffic_dollars_per_hour: Dollars = 0.0  # estimated; on top of `dollars_per_hour`
@@ -60,13 +60,13 @@ class CostReport(StateRecord):
 
 
 class BudgetChangeRequest(StateRecord):
-    """How much may be spent, and on which machines; what is left out stays as it is."""
+    """How much may be spent, and on which machines; plan fields that are left out stay as they are."""
 
     budget_dollars: Dollars | None = None  # for everything that this cluster has ever rented
     max_dollars_per_hour: Dollars | None = None
     max_nodes: Count | None = None
     machines: tuple[MachineRequest, ...] | None = None
-    end_all: bool = False  # destroy all machines now; a budget allows new ones
+    end_all: bool = False  # destroy all machines now; any later request without it resumes renting
 
     @model_validator(mode="after")
     def _check_provider_limits(self) -> Self:
@@ -76,15 +76,19 @@ class BudgetChangeRequest(StateRecord):
 
 def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:
     """Whether lists of all providers have proven that this cluster has no machine."""
-    accounts = [ledger.account_status(it) for it in providers]
+    accounts = [ledger.account_status(provider) for provider in providers]
     return not ledger.rentals and all(
-        it.clean_since and it.listed_at - max(it.clean_since, ledger.trusted_from) >= proof_s for it in accounts
+        account.clean_since and account.listed_at - max(account.clean_since, ledger.trusted_from) >= proof_s
+        for account in accounts
     )
 
 
 def apply_budget_request(ledger: Ledger, request: BudgetChangeRequest, now: float) -> Ledger:
-    """The ledger after a user's request."""
-    changes = {name: value for name in RentalPlan.model_fields if (value := getattr(request, name)) is not None}
+    """Apply a user's change of the plan, or their order to destroy all machines.
+
+    Every request without `end_all` lifts an earlier such order. This is how `rent FILE` resumes renting.
+    """
+    changes = {name: value for name, value in request if name in RentalPlan.model_fields and value is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     end_all_at = now if request.end_all else 0.0
     return ledger.model_copy(update={"plan": plan, "end_all_at": end_all_at, "exhausted_budget": 0.0})
@@ -93,18 +97,32 @@ def apply_budget_request(ledger: Ledger, request: BudgetChangeRequest, now: floa
 def build_cost_report(
     ledger: Ledger, waits: str, would_rent: Sequence[MatchedOffer], now: float, *, nothing_left: bool
 ) -> CostReport:
-    """Everything that people want to know of a ledger."""
-    rate = sum(it.hourly_cost(now) for it in ledger.rentals.values())
+    """Summarize a ledger's machines, costs and provider errors."""
+    rate = sum(rental.hourly_cost(now) for rental in ledger.rentals.values())
     lasts_s = budget_runway_s(ledger)
     machines = (
         MachineCosts(
-            name=it.name, node=it.node_name, provider=it.provider, kind=it.kind, phase=it.phase,
-            dollars_per_hour=it.hourly_cost(now), dollars=it.dollars, games=it.games, why=it.why,
+            name=rental.name,
+            node=rental.node_name,
+            provider=rental.provider,
+            kind=rental.kind,
+            phase=rental.phase,
+            dollars_per_hour=rental.hourly_cost(now),
+            dollars=rental.dollars,
+            games=rental.games,
+            why=rental.why,
         )
-        for it in ledger.rentals.values()
-    )  # fmt: skip
-    texts = (f"{it.offer.gpu or 'no GPU'} at {it.offer.provider}: {it.price:.3f} dollars per hour" for it in would_rent)
-    errors = (f"{name}: {it.trouble or it.closed}" for name, it in ledger.accounts.items() if it.trouble or it.closed)
+        for rental in ledger.rentals.values()
+    )
+    texts = (
+        f"{choice.offer.gpu or 'no GPU'} at {choice.offer.provider}: {choice.price:.3f} dollars per hour"
+        for choice in would_rent
+    )
+    errors = (
+        f"{name}: {account.trouble or account.closed}"
+        for name, account in ledger.accounts.items()
+        if account.trouble or account.closed
+    )
     return CostReport(
         node=ledger.node,
         plan=ledger.plan,
@@ -126,15 +144,18 @@ def build_cost_report(
 def _costs_by_machine_type(ledger: Ledger) -> tuple[MachineTypeCosts, ...]:
     """The kinds of machines, with their shares of the Elo that was gained while machines were rented."""
     kinds = ledger.stats_by_type
-    games = sum(it.games for it in kinds.values())
-    gained = ledger.elo - (ledger.elo if ledger.elo_before is None else ledger.elo_before)
+    games = sum(stats.games for stats in kinds.values())
+    elo_gain = 0.0 if ledger.elo_before is None else ledger.elo - ledger.elo_before
 
-    def row(kind: str, it: MachineTypeStats) -> MachineTypeCosts:
-        has_cost = it.dollars > 0
+    def build_row(kind: str, stats: MachineTypeStats) -> MachineTypeCosts:
+        has_cost = stats.dollars > 0
         return MachineTypeCosts(
-            kind=kind, hours=it.hours, dollars=it.dollars, games=it.games,
-            games_per_dollar=it.games / it.dollars if has_cost else None,
-            elo_per_dollar=gained * it.games / games / it.dollars if has_cost and games else None,
-        )  # fmt: skip
+            kind=kind,
+            hours=stats.hours,
+            dollars=stats.dollars,
+            games=stats.games,
+            games_per_dollar=stats.games / stats.dollars if has_cost else None,
+            elo_per_dollar=elo_gain * stats.games / games / stats.dollars if has_cost and games else None,
+        )
 
-    return tuple(row(kind, it) for kind, it in kinds.items())
+    return tuple(build_row(kind, stats) for kind, stats in kinds.items())

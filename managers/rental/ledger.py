@@ -17,10 +17,11 @@ from managers.rental.traffic_costs import TrafficCostMeter
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
-FORMAT, FORMAT_1 = "ringrift.rental/2", "ringrift.rental/1"  # docs/formats/rental.md
+FORMAT = "ringrift.rental/2"  # docs/formats/rental.md
+FORMAT_1 = "ringrift.rental/1"
 HOUR_S = 3600.0
-LISTING_S = 0.3  # that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
-FRESH_S = 300.0  # a price that was listed longer ago may be higher now, because the machine runs
+LISTING_S = 0.3  # time that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
+FRESH_S = 300.0  # an older listed price is not relied on, because the machine may have begun to run since
 
 Dollars = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -48,26 +49,26 @@ class Rental(StateRecord):
     kind: Text = ""  # machines of one kind should work equally fast
     host: Text = ""
     spot: bool = False
-    offered: Dollars  # per hour while it runs
-    dollars_per_hour_max: Dollars = 0.0  # at which it is kept; 0: at any price that the plan allows
+    offered: Dollars  # the offer's dollars per hour for the running machine
+    dollars_per_hour_max: Dollars = 0.0  # the machine is released above this price; 0 leaves only the plan's limit
     phase: RentalPhase
-    since: Time  # of the phase
+    since: Time  # when the present phase began
     planned_at: Time
     machine_id: Text = ""  # "": not known
-    status: MachineStatus = MachineStatus.STARTING  # this and the next two as last listed
+    status: MachineStatus = MachineStatus.STARTING  # the status in the latest listing
     listed: Dollars = 0.0  # dollars per hour in that status
-    listed_at: Time = 0.0  # 0: never
-    absent_at: Time = 0.0  # since when lists are without it; 0: the latest has it, or was too early to have it
+    listed_at: Time = 0.0  # when the machine was last listed; 0 if it never was
+    absent_at: Time = 0.0  # since when listings have lacked the machine; 0 if the latest has it or was too early
     heard_at: Time = 0.0  # when its node was last heard
     worked_at: Time = 0.0  # when its node was last useful
-    games: Count = 0  # that its node has played
+    games: Count = 0  # number of games that its node has played
     called_at: Time = 0.0  # when its destruction was last requested
     kept_until: Time = 0.0  # when the provider will terminate it, unless postponed; 0: not scheduled
-    dollars: Dollars = 0.0  # that it has cost so far
+    dollars: Dollars = 0.0  # total cost so far
     may_return: bool = False  # it is draining only for lack of work
     why: Text = ""  # why it is being released
-    gpus: Count = 0  # that are paid for; 0: none, or not known
-    gpu_idle_since: Time = 0.0  # since when none of them computes although one should; 0: one does
+    gpus: Count = 0  # number of GPUs that are paid for; 0 if there are none or it is unknown
+    gpu_idle_since: Time = 0.0  # since when no GPU has computed although one should; 0 while one does
     traffic: TrafficCostMeter = TrafficCostMeter()
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
 
@@ -99,7 +100,7 @@ class Rental(StateRecord):
 
 
 def machine_node_name(machine: str) -> str:
-    """The node of a machine, by the machine's name: both end in the same random digits."""
+    """Derive the name of a machine's node from the machine's name. Both end in the same random digits."""
     return f"guest.{machine.rpartition('-')[2]}"
 
 
@@ -111,7 +112,7 @@ class MachineTypeStats(StateRecord):
     games: Count = 0
 
     def plus_rental(self, rental: Rental, now: float) -> "MachineTypeStats":
-        """The record with one more machine, or one that still works."""
+        """Return the statistics with a machine's hours, cost and games up to `now` added."""
         return MachineTypeStats(
             hours=self.hours + max(0.0, now - rental.planned_at) / HOUR_S,
             dollars=self.dollars + rental.dollars,
@@ -123,17 +124,17 @@ class BadHost(StateRecord):
     """A host on which machines did not start, or were faulty."""
 
     failures: Count
-    at: Time  # of the latest
+    at: Time  # time of the latest failure
 
 
 class AccountStatus(StateRecord):
     """What is known of the account with a provider."""
 
     listed_at: Time = 0.0  # when the latest list that could be read was requested
-    clean_since: Time = 0.0  # since when lists are without machines of this cluster; 0: the latest has one
+    clean_since: Time = 0.0  # since when listings have had no machine of this cluster; 0 if the latest has one
     trouble: Text = ""  # why the latest list could not be read; "" if it could
     closed_at: Time = 0.0  # when the provider last refused an order until a person acts
-    closed: Text = ""  # its message
+    closed: Text = ""  # the provider's message for that refusal
 
 
 class Ledger(StateRecord):
@@ -141,22 +142,23 @@ class Ledger(StateRecord):
 
     form: str = FORMAT
     cluster: Annotated[str, Field(pattern="^[0-9a-f]{8}$")]  # the beginning of the cluster's id
-    node: Name  # that rents
-    grant: Count = 0  # seq at which it got the role to do so; 0: never
+    node: Name  # the node that rents
+    grant: Count = 0  # the seq at which that node got the renter role; 0 if it never did
     rentals: dict[str, Rental] = Field(default_factory=dict)  # by name
-    past_dollars: Dollars = 0.0  # for machines that are gone
-    charged_at: Time = 0.0  # costs are counted until then
-    past_kinds: dict[str, MachineTypeStats] = Field(default_factory=dict)  # of machines that are gone
-    elo_before: Elo | None = None  # of the champions when the first machine was rented
-    elo: Elo = 0.0  # of the present ones
+    past_dollars: Dollars = 0.0  # the cost of machines that are gone
+    charged_at: Time = 0.0  # costs have been counted up to this time
+    # Statistics of machines that are gone, by kind.
+    past_kinds: dict[str, MachineTypeStats] = Field(default_factory=dict)
+    elo_before: Elo | None = None  # `ClusterView.elo` when the first machine was rented
+    elo: Elo = 0.0  # the latest `ClusterView.elo`
     bad_hosts: dict[str, BadHost] = Field(default_factory=dict)  # by provider and host
     accounts: dict[str, AccountStatus] = Field(default_factory=dict)  # by provider
-    failed_starts: Count = 0  # since a machine last joined
+    failed_starts: Count = 0  # failed starts since a machine last joined
     useless: Count = 0  # machines that were idle although there was work, since one last did something
-    failed_at: Time = 0.0  # when the latest of both kinds was given up
-    plan: RentalPlan = RentalPlan()  # that holds
+    failed_at: Time = 0.0  # when a machine last added to `failed_starts` or `useless`
+    plan: RentalPlan = RentalPlan()  # the plan in force
     settings_plan: RentalPlan = RentalPlan()  # the values that were last taken from a node's settings
-    trusted_from: Time = 0.0  # when lists have all machines that it may lack, because another node has rented before
+    trusted_from: Time = 0.0  # from this time on, listings show all machines that an earlier renter may have ordered
     end_all_at: Time = 0.0  # when a user asked to destroy all machines; 0: not requested
     past_traffic_dollars: Dollars = 0.0  # the part of `past_dollars` that is for traffic
     exhausted_budget: Dollars = 0.0  # the budget at whose end the machines were released; 0: none
@@ -164,12 +166,12 @@ class Ledger(StateRecord):
     @field_validator("form")
     @classmethod
     def _migrate_format(cls, version: str) -> str:
-        """Version 2 only adds fields; the next listing supplies the traffic prices of running machines."""
+        """Accept version 1. Version 2 only adds fields, and the next listing supplies the traffic prices."""
         return FORMAT if version == FORMAT_1 else version
 
     @property
     def updated_at(self) -> float:
-        """When it last recorded a charge or an order; of two copies, the later one is the newer."""
+        """The time of the latest charge or order, which tells the newer of two copies."""
         return max([self.charged_at, *(rental.planned_at for rental in self.rentals.values())])
 
     @property
@@ -195,12 +197,12 @@ class Ledger(StateRecord):
     @property
     def spent_dollars(self) -> float:
         """What everything has cost until `charged_at`."""
-        return self.past_dollars + sum(it.dollars for it in self.rentals.values())
+        return self.past_dollars + sum(rental.dollars for rental in self.rentals.values())
 
     @property
     def running_hourly_price(self) -> float:
         """The dollars per hour of all machines while they run, whatever they do now."""
-        return sum(it.running_hourly_price for it in self.rentals.values())
+        return sum(rental.running_hourly_price for rental in self.rentals.values())
 
     @property
     def stats_by_type(self) -> dict[str, MachineTypeStats]:
@@ -219,11 +221,11 @@ class Ledger(StateRecord):
         return self.accounts.get(provider) or AccountStatus()
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
-        """The ledger with new or changed rentals."""
-        return self.model_copy(update={"rentals": {**self.rentals, **{it.name: it for it in rentals}}})
+        """Return a copy with these rentals added or replaced."""
+        return self.model_copy(update={"rentals": {**self.rentals, **{rental.name: rental for rental in rentals}}})
 
     def with_rentals_closed(self, rental: Rental, *others: Rental) -> "Ledger":
-        """The ledger after the end of rentals, whose costs and work are still counted."""
+        """Return a copy without these rentals. Their costs and games move to the totals of past machines."""
         ended = (rental, *others)
         rentals = dict(self.rentals)
         kinds = dict(self.past_kinds)

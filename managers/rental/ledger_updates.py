@@ -19,8 +19,8 @@ from managers.rental.provider import ListedMachine, MachineOffer
 from managers.rental.traffic_costs import FREE, TrafficCostMeter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
-FORGIVEN_S = 86_400.0  # after which a host counts like any other
-UNKNOWN_S_MAX = 30 * 86_400.0  # for which an adopted machine is charged at most
+FORGIVEN_S = 86_400.0  # a host's failures are forgotten after this time
+UNKNOWN_S_MAX = 30 * 86_400.0  # an adopted machine is charged for at most this much of its past
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +28,12 @@ class RenterRoleGrant:
     """Records that a node has acquired the renter role."""
 
     node: str
-    seq: int  # of the state
-    before: int  # the same of the last grant, to whatever node; 0: there was none
+    seq: int  # the state's seq at this grant
+    before: int  # the seq of the previous grant to any node; 0 if there was none
 
 
 def record_order_intent(ledger: Ledger, offer: MachineOffer, request: MachineRequest, name: str, now: float) -> Ledger:
-    """The intent to rent a machine; it must be stored before the order is sent."""
+    """Record the intent to rent a machine. The ledger must be stored before the order is sent."""
     rental = Rental(
         name=name,
         provider=offer.provider,
@@ -49,22 +49,24 @@ def record_order_intent(ledger: Ledger, offer: MachineOffer, request: MachineReq
         gpus=offer.gpus,
     )
     rental = apply_traffic_costs(rental, TrafficCostMeter.start(offer.traffic_price, now), now)
-    return (ledger if ledger.rentals else accrue_running_costs(ledger, now)).with_rentals(rental)
+    if not ledger.rentals:
+        ledger = accrue_running_costs(ledger, now)
+    return ledger.with_rentals(rental)
 
 
 def record_order_accepted(ledger: Ledger, name: str, machine_id: str, now: float) -> Ledger:
-    """The provider responded to the order with the id of the machine."""
+    """Record that the provider has accepted an order and named the machine."""
     rental = ledger.rentals[name]
-    if rental.phase is not RentalPhase.PLANNED:  # a list was faster
+    if rental.phase is not RentalPhase.PLANNED:  # a listing has already shown the machine
         return ledger
     starting = with_phase(rental, RentalPhase.STARTING, now)
     return ledger.with_rentals(starting.model_copy(update={"machine_id": machine_id}))
 
 
 def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = "") -> Ledger:
-    """The order was refused and no machine exists; `closed`: why a person must act before the next order."""
+    """Record that an order was refused. Pass the provider's message as `closed` if a person has to act."""
     rental = ledger.rentals[name]
-    if rental.phase is not RentalPhase.PLANNED:  # and yet one was listed
+    if rental.phase is not RentalPhase.PLANNED:  # a listing has shown the machine despite the refusal
         return ledger
     if closed:
         account = ledger.account_status(rental.provider).model_copy(update={"closed_at": now, "closed": closed})
@@ -73,7 +75,7 @@ def record_order_refused(ledger: Ledger, name: str, now: float, closed: str = ""
 
 
 def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
-    """The order may have taken effect or not."""
+    """Record that it is unknown whether an order has taken effect."""
     rental = ledger.rentals[name]
     if rental.phase is not RentalPhase.PLANNED:
         return ledger
@@ -81,10 +83,11 @@ def record_order_unconfirmed(ledger: Ledger, name: str, now: float) -> Ledger:
 
 
 def take_over_ledger(ledger: Ledger, grant: RenterRoleGrant, plan: RentalPlan, now: float, lag_s: float) -> Ledger:
-    """The ledger when a node starts renting: the outcome of orders that were in flight is unknown.
+    """Prepare a ledger for a node that starts renting. Orders that were in flight become unconfirmed.
 
-    Unless this node wrote it under the last grant of the role, it may lack machines, which lists have after `lag_s`.
-    `plan` is that of the node's settings. Without a budget, it changes nothing in the plan of another node.
+    Unless this node wrote the ledger under the previous grant of the role, it may lack machines, which listings show
+    after `lag_s`. `plan` comes from the node's settings. If it has no budget, it leaves the plan of another node
+    unchanged.
     """
     is_latest = (ledger.node, ledger.grant) == (grant.node, grant.before)
     for name in ledger.rentals:
@@ -99,30 +102,38 @@ def reconcile_with_listing(
     ledger: Ledger, provider: str, machines: Sequence[ListedMachine], requested_at: float, lag_s: float
 ) -> Ledger:
     """Apply a provider's list of all machines; it may lack machines that are younger than `lag_s`."""
-    if requested_at < ledger.account_status(provider).listed_at:  # a later one was faster
+    if requested_at < ledger.account_status(provider).listed_at:  # a newer listing has already been applied
         return ledger
-    ledger = accrue_running_costs(ledger, requested_at)  # at the prices until now
-    known = [it for it in ledger.rentals.values() if it.provider == provider]
-    by_id = {it.machine_id: it for it in known}
-    by_name = {it.name: it for it in known if not it.machine_id}
-    ours = [it for it in machines if it.name.startswith(ledger.name_prefix)]
+    ledger = accrue_running_costs(ledger, requested_at)  # charge the old prices before they are replaced
+
+    # Match this cluster's listed machines to rentals by id, or else by name. Adopt those that match none.
+    recorded = [rental for rental in ledger.rentals.values() if rental.provider == provider]
+    by_id = {rental.machine_id: rental for rental in recorded}
+    by_name = {rental.name: rental for rental in recorded if not rental.machine_id}
+    own_machines = [machine for machine in machines if machine.name.startswith(ledger.name_prefix)]
     rentals = dict(ledger.rentals)
-    for machine in ours:
+    for machine in own_machines:
         rental = by_id.get(machine.machine_id) or by_name.pop(machine.name, None)
         rental = rental or _adopt_unknown_machine(rentals, machine, requested_at)
         rentals[rental.name] = _mark_listed(rental, machine, requested_at)
     ledger = ledger.model_copy(update={"rentals": rentals})
-    listed = {it.machine_id for it in ours}
-    unlisted = [*by_name.values(), *(it for key, it in by_id.items() if key and key not in listed)]
-    ledger = ledger.with_rentals(*(_mark_unlisted(it, requested_at, lag_s) for it in unlisted))
+
+    # Note which rentals the listing lacks.
+    listed_ids = {machine.machine_id for machine in own_machines}
+    unlisted = [
+        *by_name.values(),
+        *(rental for machine_id, rental in by_id.items() if machine_id and machine_id not in listed_ids),
+    ]
+    ledger = ledger.with_rentals(*(_mark_unlisted(rental, requested_at, lag_s) for rental in unlisted))
+
     account = ledger.account_status(provider)
-    clean_since = 0.0 if ours else account.clean_since or requested_at
+    clean_since = 0.0 if own_machines else account.clean_since or requested_at
     account = account.model_copy(update={"listed_at": requested_at, "clean_since": clean_since, "trouble": ""})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
 
 def record_listing_error(ledger: Ledger, provider: str, reason: str) -> Ledger:
-    """The list could not be read, which says nothing about any machine."""
+    """Record that a provider's list could not be read. No machine changes, since this says nothing about them."""
     account = ledger.account_status(provider).model_copy(update={"trouble": reason})
     return ledger.model_copy(update={"accounts": {**ledger.accounts, provider: account}})
 
@@ -140,7 +151,7 @@ def accrue_running_costs(ledger: Ledger, now: float) -> Ledger:
 
 
 def apply_traffic_costs(rental: Rental, meter: TrafficCostMeter, now: float) -> Rental:
-    """The rental with an updated meter, and its charges up to `now` corrected to match."""
+    """Replace a rental's traffic meter, and correct its charges up to `now` to match."""
     if meter is rental.traffic:
         return rental
     correction = meter.dollars_until(now) - rental.traffic_dollars
@@ -156,7 +167,7 @@ def _add_costs(rental: Rental, machine_dollars: float, traffic_dollars: float) -
 
 
 def with_phase(rental: Rental, phase: RentalPhase, now: float, reason: str = "") -> Rental:
-    """The rental at the beginning of a phase; only later lists prove that its machine is gone."""
+    """Begin a new phase of a rental. Only listings after this count as proof that its machine is gone."""
     changes = {"phase": phase, "since": now, "why": reason, "may_return": False, "absent_at": 0.0}
     return rental.model_copy(update=changes)
 
@@ -188,7 +199,7 @@ def host_key(provider: str, host: str) -> str:
 
 
 def machine_type(offer: MachineOffer) -> str:
-    """The kind of an offered machine; numbers of cores that differ little are the same."""
+    """Name the kind of an offered machine. Its cores are rounded down to a power of two."""
     cores = 1 << max(0, offer.cores.bit_length() - 1)
     return f"{offer.gpus}x {offer.gpu}, {cores} cores" if offer.gpus else f"{cores} cores"
 
@@ -200,6 +211,8 @@ def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
         is_new = rental.traffic.price == FREE  # adopted, or from a ledger of version 1
         meter = TrafficCostMeter.start(machine.traffic_price, rental.planned_at) if is_new else rental.traffic
         rental = apply_traffic_costs(rental, meter.model_copy(update={"price": machine.traffic_price}), at)
+
+    # An ending machine is not charged while it is unlisted. If it reappears, charge that gap.
     uncharged_h = (at - rental.absent_at) / HOUR_S if rental.absent_at and rental.phase is RentalPhase.ENDING else 0.0
     changes = {
         "dollars": rental.dollars + uncharged_h * machine.dollars_per_hour,
@@ -213,25 +226,25 @@ def _mark_listed(rental: Rental, machine: ListedMachine, at: float) -> Rental:
 
 
 def _mark_unlisted(rental: Rental, at: float, lag_s: float) -> Rental:
-    """A rental whose machine is not listed; one that never was may be too young."""
+    """Note that a machine is missing from a listing, unless it is too new to have been listed yet."""
     if rental.absent_at or (not rental.listed_at and at - rental.since < lag_s):
         return rental
     return rental.model_copy(update={"absent_at": at})
 
 
 def _adopt_unknown_machine(names: Collection[str], machine: ListedMachine, at: float) -> Rental:
-    """A new rental for a machine that the ledger does not know; one with the name of another is of no use."""
-    is_double = machine.name in names
+    """Build a rental for a machine that the ledger lacks. If its name is already taken, it is to be destroyed."""
+    is_duplicate = machine.name in names
     age_s = 0.0 if machine.started_at is None else min(max(0.0, at - machine.started_at), UNKNOWN_S_MAX)
     return Rental(
-        name=f"{machine.name}.{machine.machine_id}" if is_double else machine.name,
+        name=f"{machine.name}.{machine.machine_id}" if is_duplicate else machine.name,
         provider=machine.provider,
         host=machine.host,
         spot=machine.spot,
         offered=machine.dollars_per_hour,
-        phase=RentalPhase.ENDING if is_double else RentalPhase.STARTING,
+        phase=RentalPhase.ENDING if is_duplicate else RentalPhase.STARTING,
         since=at,
         planned_at=at - age_s,
-        why="another machine has the same name" if is_double else "",
+        why="another machine has the same name" if is_duplicate else "",
         dollars=age_s / HOUR_S * machine.dollars_per_hour,
     )

@@ -10,8 +10,8 @@ from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
 from ringrift_core.config.rental_section import RentalSettings
 
-ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail
-RELEASE_S = 1.0  # by which each further machine delays the average end: providers limit listings and deletions
+ENDING_PROOFS = 10  # the budget reserves this multiple of `proof_seconds` for destroying, since providers fail
+RELEASE_S = 1.0  # each further machine delays the average end by this much, due to the providers' rate limits
 MINUTE_S = 60.0
 ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
 
@@ -22,13 +22,15 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
     ending_s = shutdown_reserve_s(settings, len(ledger.rentals))
     if ledger.end_all_at:
         return _end_all_machines(ledger, now, "all machines are being shut down")
+
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         if not surplus_machines(ledger):  # or else the money may be short only because of machines that leave anyway
             ledger = ledger.model_copy(update={"exhausted_budget": ledger.plan.budget_dollars})
         if left_s <= ending_s:
             return _end_all_machines(ledger, now, "the budget is used up")
-        staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
+        staying = [rental for rental in ledger.rentals.values() if rental.phase in STAYING]
         return _release_machines(ledger, staying, now, "the budget is almost used up")
+
     surplus = surplus_machines(ledger)
     for rental in surplus:
         if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
@@ -42,22 +44,24 @@ def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
 
 
 def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
-    """For how long all machines can run until the budget is used up, with others for `more` dollars per hour."""
+    """Return the seconds until the budget is used up. `more` adds to the present dollars per hour."""
     rate = ledger.running_hourly_price + ledger.hourly_traffic_cost + more
-    left = ledger.plan.budget_dollars - ledger.spent_dollars
-    return max(0.0, left) / rate * HOUR_S if rate else float("inf")
+    left_dollars = ledger.plan.budget_dollars - ledger.spent_dollars
+    return max(0.0, left_dollars) / rate * HOUR_S if rate else float("inf")
 
 
 def surplus_machines(ledger: Ledger) -> list[Rental]:
     """The machines to return so that the rest fit the plan: too expensive ones, then the newest."""
     plan = ledger.plan
-    staying = [it for it in ledger.rentals.values() if it.phase in STAYING]
-    surplus = [it for it in staying if _is_too_expensive(it)]
-    kept = [it for it in staying if not _is_too_expensive(it)]
-    kept.sort(key=lambda it: (it.phase is not RentalPhase.JOINED, it.planned_at))
-    rates = accumulate(rental.running_hourly_price for rental in kept[: plan.max_nodes])
-    fitting = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
-    return [*surplus, *reversed(kept[fitting:])]
+    staying = [rental for rental in ledger.rentals.values() if rental.phase in STAYING]
+    surplus = [rental for rental in staying if _is_too_expensive(rental)]
+    affordable = [rental for rental in staying if not _is_too_expensive(rental)]
+
+    # Keep the joined and oldest machines, as far as the limits on their number and total price allow.
+    affordable.sort(key=lambda rental: (rental.phase is not RentalPhase.JOINED, rental.planned_at))
+    rates = accumulate(rental.running_hourly_price for rental in affordable[: plan.max_nodes])
+    kept_count = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
+    return [*surplus, *reversed(affordable[kept_count:])]
 
 
 def exceeds_limit(dollars: float, limit: float) -> bool:
@@ -71,10 +75,16 @@ def _is_too_expensive(rental: Rental) -> bool:
 
 def _release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:
     """Drain machines that work, and end those that have not begun."""
-    ends = {RentalPhase.JOINED: RentalPhase.DRAINING, RentalPhase.STARTING: RentalPhase.ENDING}
-    return ledger.with_rentals(*(with_phase(it, ends[it.phase], now, reason) for it in rentals if it.phase in ends))
+    next_phases = {RentalPhase.JOINED: RentalPhase.DRAINING, RentalPhase.STARTING: RentalPhase.ENDING}
+    return ledger.with_rentals(
+        *(
+            with_phase(rental, next_phases[rental.phase], now, reason)
+            for rental in rentals
+            if rental.phase in next_phases
+        )
+    )
 
 
 def _end_all_machines(ledger: Ledger, now: float, reason: str) -> Ledger:
-    alive = (it for it in ledger.rentals.values() if it.phase in ALIVE)
-    return ledger.with_rentals(*(with_phase(it, RentalPhase.ENDING, now, reason) for it in alive))
+    alive = (rental for rental in ledger.rentals.values() if rental.phase in ALIVE)
+    return ledger.with_rentals(*(with_phase(rental, RentalPhase.ENDING, now, reason) for rental in alive))

@@ -14,11 +14,12 @@ from managers.rental.limits import ALIVE
 from managers.rental.provider import MachineStatus
 from ringrift_core.config.rental_section import RentalSettings
 
-SILENT_LAGS = 2  # times `lag_seconds` for which a node may be silent while its machine runs or may come back
+SILENT_LAGS = 2  # a node whose machine may still run is given up after this multiple of `lag_seconds` of silence
 MINUTE_S = 60.0
-TRAFFIC_GB_PER_HOUR_MAX = 500  # three times that of a trainer with seven helpers and the largest net
+TRAFFIC_GB_PER_HOUR_MAX = 500  # three times the traffic of a trainer with seven helpers and the largest net
 FAULT_FAILURES = 2  # failed starts that a faulty machine counts as, so that its host is avoided for a day
-DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})  # no machine that starts is in these
+# A machine that reports one of these during startup will not start.
+DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})
 
 
 def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
@@ -26,6 +27,7 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
     if ledger.rentals:
         before = cluster.elo if ledger.elo_before is None else ledger.elo_before
         ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
+
     ended = list[Rental]()
     faulty = list[Rental]()
     starting = list[Rental]()
@@ -43,8 +45,11 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
                 faulty.append(released)
             else:
                 running.append(_update_running_phase(updated, cluster, settings, now, gone=gone))
-    ledger = _record_unproductive(ledger, running, len(faulty), now).with_rentals(*starting, *running, *faulty)
-    ledger = penalize_hosts(_record_failed_starts(ledger, starting, now), faulty, now, FAULT_FAILURES)
+
+    ledger = _record_unproductive(ledger, running, len(faulty), now)  # compares with the old phases, so it comes first
+    ledger = ledger.with_rentals(*starting, *running, *faulty)
+    ledger = _record_failed_starts(ledger, starting, now)
+    ledger = penalize_hosts(ledger, faulty, now, FAULT_FAILURES)
     return ledger.with_rentals_closed(*ended) if ended else ledger
 
 
@@ -85,8 +90,8 @@ def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: f
         return rental
     if node.traffic is not None:
         rental = apply_traffic_costs(rental, rental.traffic.record(node.traffic), now)
-    works = node.is_busy or node.games > rental.games
-    changes = {"heard_at": now, "games": node.games, "worked_at": now if works else rental.worked_at}
+    is_working = node.is_busy or node.games > rental.games
+    changes = {"heard_at": now, "games": node.games, "worked_at": now if is_working else rental.worked_at}
     if rental.gpus and node.gpu_computes is not None:
         changes["gpu_idle_since"] = 0.0 if node.gpu_computes else rental.gpu_idle_since or now
     elif rental.gpu_idle_since:  # time in which the GPU was not needed does not count
@@ -97,17 +102,18 @@ def _apply_node_activity(rental: Rental, node: RentedNodeActivity | None, now: f
 def _release_if_faulty(
     rental: Rental, node: RentedNodeActivity | None, settings: RentalSettings, now: float
 ) -> Rental | None:
-    """The rental on its way out if its host is at fault; None otherwise."""
+    """Return the rental as draining or ending if its host is at fault, and None otherwise."""
     if node is not None and node.is_withdrawn:  # it has nothing worth handing over
         return with_phase(rental, RentalPhase.ENDING, now, "its games failed verification")
+
     rate = rental.hourly_traffic_cost
     price = rental.traffic.price
     if rate > max(rental.running_hourly_price, TRAFFIC_GB_PER_HOUR_MAX * max(price.download, price.upload)):
-        meter = rental.traffic.model_copy(
-            update={"dollars_per_hour": rental.running_hourly_price}
-        )  # or it ends the others too
+        # Cap the estimate, or it would use up the budget's runway and end the other machines too.
+        meter = rental.traffic.model_copy(update={"dollars_per_hour": rental.running_hourly_price})
         ending = with_phase(rental, RentalPhase.ENDING, now, f"its traffic costs {rate:.2f} dollars per hour")
         return ending.model_copy(update={"traffic": meter})
+
     gpu_idle_s = rental.heard_at - rental.gpu_idle_since if rental.gpu_idle_since else 0.0
     if rental.phase is RentalPhase.JOINED and gpu_idle_s >= MINUTE_S * settings.idle_minutes:
         reason = f"its GPU has not computed for {gpu_idle_s / MINUTE_S:.0f} minutes"
@@ -116,7 +122,7 @@ def _release_if_faulty(
 
 
 def _update_starting_phase(rental: Rental, settings: RentalSettings, now: float, *, gone: bool) -> Rental:
-    """A machine that starts: its node joins, or it is given up."""
+    """Mark a starting machine as joined once its node is heard, or give it up."""
     if rental.heard_at == now:
         return with_phase(rental, RentalPhase.JOINED, now)
     if rental.status in DEAD:
@@ -133,7 +139,7 @@ def _update_starting_phase(rental: Rental, settings: RentalSettings, now: float,
 def _update_running_phase(
     rental: Rental, cluster: ClusterView, settings: RentalSettings, now: float, *, gone: bool
 ) -> Rental:
-    """A machine whose node has joined: it continues, drains because it is idle, or is lost."""
+    """Drain a joined machine that is idle, and end one that is lost or has run out of time to drain."""
     silent_s = now - rental.heard_at
     idle_s = now - max(rental.worked_at, rental.since)
     is_lost = gone or rental.status is MachineStatus.FAILED

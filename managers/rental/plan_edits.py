@@ -19,7 +19,7 @@ def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:
 
 
 def apply_plan_for_rent(ledger: Ledger, plan: RentalPlan) -> Ledger:
-    """Resume renting for `rent FILE`, with the edited values; after `--end-all`, with all that the file mentions."""
+    """Resume renting for `rent FILE`. Take the file's edited values, or after `--end-all` all that it mentions."""
     if not plan.mentioned:
         return ledger
     names = list(plan.mentioned) if ledger.end_all_at else find_plan_differences(plan, ledger.settings_plan)
@@ -32,7 +32,7 @@ def find_plan_differences(plan: RentalPlan, other: RentalPlan) -> list[str]:
 
 
 def describe_plan_values(plan: RentalPlan, names: Iterable[str]) -> str:
-    """Some values of a plan, for people."""
+    """Format the named values of a plan as settings."""
     values = {**dict(plan), "machines": [f"({request.label})" for request in plan.machines]}
     return ", ".join(f"rental.{name} = {format_yaml_value(values[name])}" for name in names)
 

@@ -14,7 +14,7 @@ from ringrift_core.errors import RingriftError
 
 COMPUTE_CAPABILITY_MIN = 7.5  # Turing: the CUDA 13 builds of PyTorch in constraints.txt have no code for older GPUs
 GPU_MEMORY_GB_MIN = 7.5  # an 8 GB model, of which the driver reserves a part; each process has its own CUDA context
-MEMORY_GB_PER_GPU = 8  # the node and four processes that use CUDA (managers/deciders/scheduling/job_resources.py)
+MEMORY_GB_PER_GPU = 8  # enough for the node and four CUDA processes (deciders/scheduling/job_resources.py)
 MEMORY_GB_MIN = 2
 LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, and a net is passed on in seconds
 
@@ -44,8 +44,8 @@ class OfferSearchCriteria:
 class OfferHardware:
     """What a provider publishes about an offered machine; None: unknown."""
 
-    compute_capability: float | None = None  # of CUDA; 0: not a GPU that is known to run it
-    gpu_memory_gb: float | None = None  # of each GPU
+    compute_capability: float | None = None  # CUDA compute capability; 0 for a GPU that is not known to run CUDA
+    gpu_memory_gb: float | None = None  # memory per GPU
     memory_gb: float | None = None
     disk_gb: float | None = None  # available
     download_mbit: float | None = None  # per second
@@ -62,7 +62,7 @@ class MachineOffer:
     gpus: int
     cores: int
     spot: bool
-    dollars_per_hour: float  # of the whole machine, disk included, as the provider will list it
+    dollars_per_hour: float  # price of the whole machine, disk included, as the provider will list it
     host: str  # what is blamed when the machine does not start: the physical machine, or data center and type
     bid: float = 0.0  # dollars per hour that are bid for a spot machine, without its disk
     traffic_price: TrafficPrice = FREE

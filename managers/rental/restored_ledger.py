@@ -21,6 +21,7 @@ def build_restored_ledger(ledger: Ledger | None, spending: SpendingHistory, clus
     # The old cluster may have kept its machines until the budget ran out, and a machine outlives a lost cluster.
     running_until = ledger.updated_at + max(EXPIRY_S, budget_runway_s(ledger))
     ledger = accrue_running_costs(ledger, min(now, running_until))
+
     unrecorded_dollars = max(0.0, spending.ledgers.get(ledger.cluster, 0.0) - ledger.spent_dollars)
     alive = (rental for rental in ledger.rentals.values() if rental.phase in ALIVE)
     ending = [with_phase(rental, RentalPhase.ENDING, now, "it cannot join the restored cluster") for rental in alive]

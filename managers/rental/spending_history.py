@@ -39,9 +39,11 @@ class SpendingHistory(StateRecord):
         if cluster in self.ledgers and dollars <= self.ledgers[cluster]:
             return self
         ledgers = {**self.ledgers, cluster: dollars}
-        points = [*(point for point in self.points if point[0] < now), (now, round(sum(ledgers.values()), 4))]
+        points = [point for point in self.points if point[0] < now]
+        points.append((now, round(sum(ledgers.values()), 4)))
         if len(points) > POINTS_MAX:
-            del points[min(range(1, POINTS_MAX), key=lambda i: _interpolation_error(*points[i - 1 : i + 2]))]
+            least_needed = min(range(1, POINTS_MAX), key=lambda i: _interpolation_error(*points[i - 1 : i + 2]))
+            del points[least_needed]
         return SpendingHistory(ledgers=ledgers, points=tuple(points))
 
     def dollars_at(self, at: float) -> float | None:
@@ -49,7 +51,9 @@ class SpendingHistory(StateRecord):
         index = bisect_right(self.points, at, key=lambda point: point[0])
         if not (self.total_dollars and self.points) or (index == 0 and self.points[0][1]):
             return None
-        return round(_interpolate(self.points[max(0, index - 1)], self.points[min(index, len(self.points) - 1)], at), 4)
+        before = self.points[max(0, index - 1)]
+        after = self.points[min(index, len(self.points) - 1)]
+        return round(_interpolate(before, after, at), 4)
 
 
 def read_spending(folder: NodeFolder) -> SpendingHistory:
@@ -70,12 +74,15 @@ def write_spending(folder: NodeFolder, spending: SpendingHistory) -> None:
 
 def copy_spending_if_newer(source: NodeFolder, target: NodeFolder) -> None:
     """Copy the file unless the target's is at least as new."""
-    if (spending := read_spending(source)).total_dollars > read_spending(target).total_dollars:
+    spending = read_spending(source)
+    if spending.total_dollars > read_spending(target).total_dollars:
         write_spending(target, spending)
 
 
 def _interpolate(first: Point, last: Point, at: float) -> float:
-    return first[1] + (last[1] - first[1]) * (at - first[0]) / (last[0] - first[0] or 1)
+    first_at, first_dollars = first
+    last_at, last_dollars = last
+    return first_dollars + (last_dollars - first_dollars) * (at - first_at) / (last_at - first_at or 1)
 
 
 def _interpolation_error(before: Point, point: Point, after: Point) -> float:

@@ -14,13 +14,13 @@ from managers.state.records.base import Count, StateRecord, Time
 
 GB = 1e9
 HOUR_S = 3600.0
-READING_S = 180.0  # between two readings of a machine's counters
+READING_S = 180.0  # time between two readings of a machine's counters
 INSTALL_GB = 4.0  # downloaded once: the image, and PyTorch with its CUDA libraries
-SHARD_BYTES_S = 30_000  # of one GPU's games, for their second copy and for trainers; an assumption
+SHARD_BYTES_S = 30_000  # assumed traffic of one GPU's games, for their second copy and for trainers
 EXPECTED_GB_PER_HOUR = (PLAYER_BYTES_S + HELPER_BYTES_S + RUN_COPY_BYTES_S + SHARD_BYTES_S) * HOUR_S / GB  # each way
 UNMEASURED_GB_PER_HOUR = 3 * EXPECTED_GB_PER_HOUR  # nodes of earlier versions send nets in full precision
 PLAUSIBLE_BYTES_PER_S = 1.25e9  # 10 Gbit/s; limits what a false reading can take from the budget
-SMOOTHING_S = 900.0  # over which the measured rate is averaged
+SMOOTHING_S = 900.0  # the measured rate is averaged over this time
 
 Dollars = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -64,12 +64,12 @@ class TrafficCostMeter(StateRecord):
     price: TrafficPrice = FREE
     settled_dollars: Dollars = 0.0
     settled_at: Time = 0.0
-    dollars_per_hour: Dollars = 0.0  # the estimate
+    dollars_per_hour: Dollars = 0.0  # the estimated rate since `settled_at`
     reading: TrafficReading | None = None  # the latest
 
     @classmethod
     def start(cls, price: TrafficPrice, at: float) -> Self:
-        """The meter of a machine that was ordered at a time."""
+        """Start the meter of a machine that was ordered at time `at`, with its setup download already charged."""
         rate = UNMEASURED_GB_PER_HOUR * (price.download + price.upload)
         return cls(price=price, settled_dollars=price.setup_download_dollars, settled_at=at, dollars_per_hour=rate)
 
@@ -78,11 +78,12 @@ class TrafficCostMeter(StateRecord):
         return self.settled_dollars + self.dollars_per_hour * max(0.0, at - self.settled_at) / HOUR_S
 
     def record(self, reading: TrafficReading) -> Self:
-        """The meter after a reading; one that is not newer than the latest changes nothing."""
+        """Settle the cost up to a new reading, and update the estimated rate. An outdated reading is ignored."""
         previous = self.reading
         elapsed_s = reading.at - self.settled_at
         if elapsed_s <= 0:
             return self
+
         total = self.dollars_until(reading.at)
         rate = self.dollars_per_hour
         if previous is not None:
@@ -94,6 +95,7 @@ class TrafficCostMeter(StateRecord):
                 measured = self._cost(received, sent, elapsed_s)
                 total = self.settled_dollars + measured
                 rate += min(1.0, elapsed_s / SMOOTHING_S) * (measured * HOUR_S / elapsed_s - rate)
+
         rate = max(rate, self.price.expected_dollars_per_hour)
         changes = {"settled_dollars": total, "settled_at": reading.at, "dollars_per_hour": rate, "reading": reading}
         return self.model_copy(update=changes)

@@ -19,8 +19,10 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.members import Member, NodeTrustOrigin
 from ringrift_core.config.schema import Settings
 
-BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
-SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished
+BOOTSTRAP_MAX = 100  # most machines before the first net; starting this many takes about as long as making that net
+# Renting stops at this search depth. Machines on order and larger nets deepen the search further, until many games are
+# never finished.
+SIMS_USEFUL = 256
 PROBES = 2  # machines that may be rented despite a problem, because other machines may not have it
 SHARED_BOTTLENECKS = {  # waste that another machine would add to; other causes end when a machine is replaced
     WasteCause.IDLE: "rented machines are waiting for jobs",
@@ -67,9 +69,9 @@ def _limits_from_loop_state(state: ClusterState, settings: Settings) -> Iterator
     if all(state.learner(game).current is None for game in settings.active_games):
         yield UsefulMachineLimit(BOOTSTRAP_MAX, "the first net has not been trained yet")
     if TrustPolicy.from_settings(settings).trained_by is NodeTrustOrigin.OWN:
-        own = sum(not member.is_guest for member in state.members.values())
+        own_count = sum(not member.is_guest for member in state.members.values())
         yield UsefulMachineLimit(
-            max(PROBES, own), "your own nodes must verify every rented game (jobs.trained_by is own)"
+            max(PROBES, own_count), "your own nodes must verify every rented game (jobs.trained_by is own)"
         )
     problems = [_games_unneeded_reason(state, settings, game) for game in settings.active_games]
     if problems and all(problems):
@@ -79,8 +81,8 @@ def _limits_from_loop_state(state: ClusterState, settings: Settings) -> Iterator
 def _search_depth_limits(state: ClusterState, settings: Settings, rented: int) -> Iterator[UsefulMachineLimit]:
     if settings.selfplay.sims != "auto" or not settings.active_games:
         return
-    pace = LearningLoopTuner(settings)
-    if all(pace.choose_sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
+    tuner = LearningLoopTuner(settings)
+    if all(tuner.choose_sims(state, game) >= SIMS_USEFUL for game in settings.active_games):
         reason = f"training has all the games it can use, even at {SIMS_USEFUL} simulations per move"
         yield UsefulMachineLimit(max(BOOTSTRAP_MAX, rented), reason)
 
@@ -100,10 +102,13 @@ def _games_unneeded_reason(state: ClusterState, settings: Settings, game: str) -
 def _efficiency_limits(
     state: ClusterState, rented: Sequence[Member], efficiency: GpuEfficiency | None
 ) -> Iterator[UsefulMachineLimit]:
+    # Stop renting if most machines that have had time to deliver games have none counted.
     due = [member for member in rented if state.now - member.joined_at > START_S + game_counting_delay_s(state)]
     counted = sum(count_node_games(state, member.node) > 0 for member in due)
     if len(due) - counted > max(1, counted):  # one machine may do nothing but train
         yield UsefulMachineLimit(max(PROBES, counted), SHARED_BOTTLENECKS[WasteCause.UNCOUNTED])
+
+    # If a shared bottleneck wastes GPU time, scale the machines down to the share that is used.
     if efficiency is None or not efficiency.needs_attention or efficiency.bottleneck is None:
         return
     if reason := SHARED_BOTTLENECKS.get(WasteCause(efficiency.bottleneck)):

@@ -15,7 +15,7 @@ from managers.state.records.members import Member
 from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
 
-FIRST_ELO = 1200.0  # of what plays before there is a champion
+FIRST_ELO = 1200.0  # the Elo that a game counts with until it has a rated champion
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class RenterObservations:
 def build_cluster_view(
     state: ClusterState, settings: Settings, observed: RenterObservations, join_problem: str = ""
 ) -> ClusterView:
-    """The view for renting decisions, in time linear in members and jobs; `join_problem`: why no machine could join."""
+    """Build the view in time linear in members and jobs. `join_problem` says why no new machine could join."""
     jobs = state.jobs.assigned_by_node()
     limit = find_demand_limit(state, settings, observed.efficiency)
     nodes = {

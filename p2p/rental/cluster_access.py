@@ -24,13 +24,13 @@ from ringrift_core.errors import RingriftError
 
 LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
 ORDER_S = 180.0  # 120 s for an order (providers/api_client.py), and 60 s by which the clocks of two nodes may differ
-CONTACTS_MAX = 3  # that a token names
+CONTACTS_MAX = 3  # most addresses in a join token
 ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
 class LiveClusterAdapter:
-    """The cluster of one node; a `RenterClusterProtocol`."""
+    """Implements `RenterClusterProtocol` on a running node."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class LiveClusterAdapter:
         package: SourcePackage | None,
         observe: Callable[[], RenterObservations] | None = None,
     ) -> None:
-        """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
+        """`apis` are the URLs of the providers that this node has keys for. `package` is the source that it serves."""
         self._node = node
         self._admin = orders
         self._apis = apis
@@ -57,7 +57,7 @@ class LiveClusterAdapter:
         return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._find_join_problem())
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
-        """The name of a new node, and the token with which it can join."""
+        """Invite a new node for `for_s` seconds, and return its name and its join token."""
         if problem := self._find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
@@ -83,23 +83,25 @@ class LiveClusterAdapter:
     @property
     def package_download_url(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
-        if (chosen := self._node.settings.rental.source) is not None:
-            return chosen
-        own = self._node.state.members.get(self._node.name)
-        addresses = [it for it in (() if own is None else own.addresses) if is_reachable_from_provider(it, self._apis)]
+        if (source := self._node.settings.rental.source) is not None:
+            return source
+        member = self._node.state.members.get(self._node.name)
+        own_addresses = () if member is None else member.addresses
+        addresses = [address for address in own_addresses if is_reachable_from_provider(address, self._apis)]
         if not addresses or self._package is None:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
     def _reachable_contacts(self) -> tuple[NodeContact, ...]:
         contacts = list_voter_contacts(self._node.state)
-        return tuple(it for it in contacts if is_reachable_from_provider(it.address, self._apis))[:CONTACTS_MAX]
+        reachable = (contact for contact in contacts if is_reachable_from_provider(contact.address, self._apis))
+        return tuple(reachable)[:CONTACTS_MAX]
 
     def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
         if not self._reachable_contacts():
-            known = ", ".join(it.address for it in list_voter_contacts(self._node.state))
-            return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
+            addresses = ", ".join(contact.address for contact in list_voter_contacts(self._node.state))
+            return f"no rented machine could reach this cluster{f' at {addresses}' if addresses else ''}: {ADVERTISE}"
         if not self.package_download_url:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
@@ -116,7 +118,7 @@ def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:
     A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
     """
     scope = _classify_host_scope(address.rpartition(":")[0].strip("[]"))
-    return scope == "internet" or {_classify_host_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+    return scope == "internet" or {_classify_host_scope(urlsplit(url).hostname or "") for url in apis} == {scope}
 
 
 def _classify_host_scope(host: str) -> Literal["internet", "network", "machine"]:
@@ -127,4 +129,6 @@ def _classify_host_scope(host: str) -> Literal["internet", "network", "machine"]
         if f".{name}".endswith(".localhost"):
             return "machine"
         return "internet" if "." in name and not name.endswith(LOCAL_ENDINGS) else "network"
-    return "machine" if address.is_loopback else "internet" if address.is_global else "network"
+    if address.is_loopback:
+        return "machine"
+    return "internet" if address.is_global else "network"

@@ -26,14 +26,15 @@ from p2p.rental.providers import runpod, vast
 from p2p.rental.providers.provider_factory import open_provider_client
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
-OFFERS_S = 20.0  # for the offers of one entry
+OFFERS_S = 20.0  # timeout for reading the offers of one entry of the plan
 # A response takes a second; at Runpod each machine needs two more calls under the same limit
 ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: 3 * runpod.PAUSE_S + 1}
 ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
 # Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
 BASE_CORES = 0.1
 MACHINE_CORES = 0.0004
-BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
+BASE_BYTES_S = 100_000  # in each direction
+MACHINE_BYTES_S = 500
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
@@ -57,8 +58,8 @@ class CostForecast(StateRecord):
     dollars_per_hour: float  # without traffic
     traffic_dollars_per_hour: float
     remaining_dollars: float
-    dollars: float  # expected to be spent, with traffic
-    hours: float | None  # that the average machine runs; null: nothing will be rented
+    dollars: float  # expected spending, traffic included
+    hours: float | None  # how long the average machine runs, or null if nothing will be rented
     owner: LeaderLoadEstimate
     notes: tuple[str, ...]  # assumptions, and what limits the plan
 
@@ -66,7 +67,7 @@ class CostForecast(StateRecord):
 async def forecast_at_live_prices(
     settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
 ) -> CostForecast:
-    """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
+    """Forecast a plan at current offers. An entry whose offers cannot be read counts at its maximum price."""
     choices = list[MatchedOffer]()
     notes = list[str]()
     urls = settings.provider_urls
@@ -88,15 +89,16 @@ async def forecast_at_live_prices(
         if pending:
             choices += map(_placeholder_max_price_offer, pending)
             notes.append(f"cannot read the offers of {name} ({reason}); assuming your maximum prices")
+
     listed = Counter(choice.request for choice in choices if choice.request.provider == vast.NAME)
-    if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
-        choices += map(_placeholder_max_price_offer, cut)
+    if truncated := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
+        choices += map(_placeholder_max_price_offer, truncated)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
     return build_forecast(settings, games, [*_rented_as_offers(settings, costs), *choices], costs.dollars, notes)
 
 
 def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[MatchedOffer]:
-    """Machines that are rented already are no longer offered, but still available to the plan."""
+    """Yield an offer for each rented machine, since providers no longer offer them but the plan can use them."""
     for machine in costs.machines:
         requests = [request for request in settings.machines if request.provider == machine.provider]
         if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
@@ -107,12 +109,14 @@ def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[M
 def build_forecast(
     settings: RentalSettings, games: int, choices: Sequence[MatchedOffer], spent: float = 0.0, notes: Sequence[str] = ()
 ) -> CostForecast:
-    """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
+    """Forecast the plan for a cluster that trains `games` configurations and has `spent` dollars so far. Pure."""
     plan = settings.plan
     accounts = dict.fromkeys(ORDER_S, AccountStatus())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
     selected, reason = AutoScaler(settings).select_offers(ledger, choices, plan.max_nodes, now=0.0)
     offers = [choice.offer for choice in selected]
+
+    # Machines run until only the reserve for draining and destroying them is left.
     remaining = max(0.0, plan.budget_dollars - spent)
     rate = sum(choice.price for choice in selected)
     traffic_rate = sum(offer.traffic_price.expected_dollars_per_hour for offer in offers)
@@ -122,12 +126,14 @@ def build_forecast(
         reserve_s = shutdown_reserve_s(settings, len(offers)) + MINUTE_S * settings.drain_minutes
         dollars = remaining - (rate + traffic_rate) * reserve_s / HOUR_S
         hours = (dollars - sum(offer.traffic_price.setup_download_dollars for offer in offers)) / (rate + traffic_rate)
+
     if not plan.machines:
         notes = (*notes, "rental.machines has no entries")
     elif reason:
         notes = (*notes, f"only {len(offers)} of {plan.max_nodes} machines can be rented: {reason}")
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
+
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
     return CostForecast(
         machines=len(offers),
@@ -158,8 +164,15 @@ def estimate_leader_load(machines: int, games: int) -> LeaderLoadEstimate:
 
 def _placeholder_max_price_offer(request: MachineRequest) -> MatchedOffer:
     offer = MachineOffer(
-        provider=request.provider, offer_id="", gpu=request.gpu, gpus=request.gpus, cores=1, spot=request.spot,
-        dollars_per_hour=request.max_dollars_per_hour, host="", traffic_price=ASSUMED_TRAFFIC[request.provider],
+        provider=request.provider,
+        offer_id="",
+        gpu=request.gpu,
+        gpus=request.gpus,
+        cores=1,
+        spot=request.spot,
+        dollars_per_hour=request.max_dollars_per_hour,
+        host="",
+        traffic_price=ASSUMED_TRAFFIC[request.provider],
         is_pool=True,
-    )  # fmt: skip
+    )
     return MatchedOffer(request, offer)

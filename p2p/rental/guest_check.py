@@ -24,6 +24,7 @@ async def demote_guests_not_in_ledger(node: LocalNode, ledger: Ledger, providers
     if not state.unconfirmed_rentals or role is None or role.node != node.name:
         _mark_not_rented(node, frozenset())
         return
+
     unconfirmed = frozenset(state.unconfirmed_rentals)
     confirmed = unconfirmed & {rental.node_name for rental in ledger.rentals.values()}
     _mark_not_rented(node, unconfirmed - confirmed)

@@ -28,7 +28,7 @@ NO_KEY = (
 def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder) -> Handlers:
     """The handlers, by route."""
 
-    async def show(request: web.Request) -> web.Response:
+    async def get_costs(request: web.Request) -> web.Response:
         other = renting.other_renting_node
         if other is not None and elsewhere.should_forward_to(request, other):
             return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
@@ -57,13 +57,13 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
         return json_response(await asyncio.to_thread(read_network_counters))
 
     async def package(request: web.Request) -> web.Response:
-        own = renting.package
-        if own is None or not hmac.compare_digest(own.digest, request.match_info["digest"]):
+        source = renting.package
+        if source is None or not hmac.compare_digest(source.digest, request.match_info["digest"]):
             raise RequestError("this node has no RingRift package with the requested digest", 404)
-        return web.Response(body=own.archive, content_type="application/gzip")
+        return web.Response(body=source.archive, content_type="application/gzip")
 
     return {
-        "GET /costs": show,
+        "GET /costs": get_costs,
         "POST /admin/budget": set_budget,
         "GET /cluster/rental": ledger,
         "GET /cluster/traffic": traffic,

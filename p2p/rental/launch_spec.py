@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError
 IMAGE = "docker.io/library/python:3.12-slim"
 PORT = 8770
 HOME = "/workspace"  # the folder that outlives a stop of the container
-CUDA_MIN = 13.0  # the builds of PyTorch in constraints.txt need it
+CUDA_MIN = 13.0  # the CUDA version that the builds of PyTorch in constraints.txt need
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: how long the machine lives on without its cluster
 
 SCRIPT_PREFIX = f"""#!/bin/sh
@@ -66,10 +66,18 @@ def build_launch_spec(
 ) -> MachineLaunchSpec:
     """Make the order for a machine that runs one node.
 
-    `token`: of `ringrift-p2p tokens create`. `source`: URL of a tar archive of this repository; if it ends in
-    `#sha256=DIGEST`, the machine checks that. `lost_minutes`: after this long without its cluster, the machine shuts
-    itself down. `options`: additional ones for ringrift-p2p. `url`: another address of the provider's API, for tests.
-    InvalidArgumentError if an option has blanks, which would make two of it.
+    Args:
+        name: The machine's unique name.
+        token: The node's join token.
+        source: URL of a tar archive of this repository. If it ends in `#sha256=DIGEST`, the machine checks that.
+        image: The container image.
+        disk_gb: The size of the machine's disk.
+        lost_minutes: After this long without its cluster, the machine shuts itself down.
+        options: Additional arguments for ringrift-p2p.
+        url: Another address of the provider's API, for tests.
+
+    Raises:
+        InvalidArgumentError: An option contains a space, which would split it in two.
     """
     if any(len(option.split()) != 1 for option in options):
         raise InvalidArgumentError(f"options for a rented node cannot contain spaces: {' '.join(options)!r}")

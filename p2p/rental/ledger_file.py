@@ -11,15 +11,15 @@ logger = logging.getLogger(__name__)
 
 
 class LedgerFile:
-    """One file; it has the whole ledger or the one before, even after a power cut."""
+    """Reads and writes a ledger off the event loop. Writes are atomic, even in a power cut."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     async def read(self) -> Ledger | None:
-        """The stored ledger, None if there is none; StorageError if it is damaged."""
+        """Return the stored ledger, or None if there is none. Raise StorageError if it is damaged."""
         return await asyncio.to_thread(read_ledger, self._path)
 
     async def write(self, ledger: Ledger) -> None:
-        """Return when a ledger is on the disk; StorageError if it cannot be."""
+        """Store a ledger durably. Raise StorageError if that fails."""
         await asyncio.to_thread(write_ledger, self._path, ledger)

@@ -21,7 +21,7 @@ async def fetch_offers(provider: Provider, request: MachineRequest) -> list[Matc
 
 
 async def explain_no_offers(provider: Provider, request: MachineRequest) -> str:
-    """Whether the price or the GPU's name is why an entry has no offers; "" if neither is."""
+    """Explain how an entry's price limit or GPU name leaves it without offers. Return "" if neither is the cause."""
     try:
         async with asyncio.timeout(EXPLAIN_S):
             return one_line(await _describe_wider_search(provider, request))
@@ -35,7 +35,11 @@ async def _describe_wider_search(provider: Provider, request: MachineRequest) ->
         price = min(choice.offer.dollars_per_hour for choice in choices)
         cheapest = f"the cheapest {request.gpu or 'machine'} at {request.provider}"
         return f"{cheapest} costs {price:.3f} dollars an hour; max_dollars_per_hour is {request.max_dollars_per_hour:g}"
-    if request.gpu and (choices := await fetch_offers(provider, any_price.model_copy(update={"gpu": ""}))):
+    if not request.gpu:
+        return ""
+
+    any_gpu = any_price.model_copy(update={"gpu": ""})
+    if choices := await fetch_offers(provider, any_gpu):
         names = {choice.offer.gpu for choice in choices}
         nearest = get_close_matches(normalize_gpu_name(request.gpu), names, NAMES_MAX, cutoff=0)
         return f"{request.provider} has no suitable {request.gpu!r} now; it offers {', '.join(nearest)}"

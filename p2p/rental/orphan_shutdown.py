@@ -17,7 +17,7 @@ from p2p.rental.launch_spec import LOST_MINUTES
 from p2p.rental.own_machine import detect_provider, self_destruct
 
 POLL_S = 30.0
-POLL_TIMEOUT_S = 300.0  # for a last copy of the files, and two calls to the provider
+POLL_TIMEOUT_S = 300.0  # allows for a last copy of the files, and two calls to the provider
 
 logger = logging.getLogger(__name__)
 
@@ -30,7 +30,7 @@ class NoContactTimer:
         self._polled_at: float | None = None
 
     def update(self, now: float, *, hears: bool) -> None:
-        """Call it every POLL_S; `now`: monotonic seconds."""
+        """Advance the timer, or reset it if the node `hears` its cluster. Call it every POLL_S with monotonic time."""
         passed_s = 0.0 if self._polled_at is None else now - self._polled_at
         self._polled_at = now
         self.seconds = 0.0 if hears else self.seconds + min(passed_s, 2 * POLL_S)
@@ -49,7 +49,7 @@ class OrphanWatchdog:
     ) -> None:
         """`hand_over` passes the node's files on if any other node is online.
 
-        `end_machine` returns why that was impossible, "" if it worked.
+        `end_machine` shuts the machine down, and returns the reason for a failure or "" on success.
         """
         self._environment = environment
         self._node = node
@@ -66,8 +66,8 @@ class OrphanWatchdog:
     async def shut_down_if_orphaned(self) -> None:
         """Shut down the machine if it is time; after a failure the next check tries again."""
         observed = self._node.membership.gossip.member_observations()  # empty if gossip is off
-        gossip = any(it.is_alive and not self._node.state.is_guest(node) for node, it in observed.items())
-        has_contact = gossip or not self._node.consensus.write_problem
+        hears_own_node = any(peer.is_alive and not self._node.state.is_guest(node) for node, peer in observed.items())
+        has_contact = hears_own_node or not self._node.consensus.write_problem
         self._no_contact.update(self._monotonic(), hears=has_contact)
         if self._no_contact.seconds < self._limit_s:
             return

@@ -32,14 +32,14 @@ from p2p.rental.offers import explain_no_offers, fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
-POLL_S = 30.0  # between two polls of all machines
-SWEEP_S = 300.0  # between two lists while nothing is rented or wanted
-REFUSALS_MAX = 10  # in a row, after which a check gives up
-BATCH = 20  # orders, after which the offers and the demand are read again
-ORDERING_S = 660.0  # after which a check stops ordering; with the last order it must fit service.STEP_S
-UPKEEP_S = 120.0  # after which a poll leaves the remaining calls to a provider to the next poll
-PROVIDER_CALLS = 8  # at a time; they queue for the provider's rate limit
-NODE_CALLS = 32  # at a time
+POLL_S = 30.0  # time between two polls of all machines
+SWEEP_S = 300.0  # time between two listings while nothing is rented or wanted
+REFUSALS_MAX = 10  # a check gives up after this many refused orders in a row
+BATCH = 20  # the offers and the demand are read again after this many orders
+ORDERING_S = 660.0  # a check stops ordering after this time; with its last order it must fit service.STEP_S
+UPKEEP_S = 120.0  # after this time, a poll leaves its remaining calls to the next poll
+PROVIDER_CALLS = 8  # concurrent calls to a provider; they queue for its rate limit
+NODE_CALLS = 32  # concurrent calls about the nodes of rented machines
 INVITED_S = 3600.0  # how long a machine can join, on top of the time that it may take to start
 
 logger = logging.getLogger(__name__)
@@ -56,7 +56,7 @@ class RenterClusterProtocol(Protocol):
         """The nodes of rented machines, and whether there is work for more."""
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
-        """The name of a new node, and the token with which it can join."""
+        """Invite a new node for `for_s` seconds, and return its name and its join token."""
 
     async def drain(self, node: str) -> bool:
         """Give a node no new jobs and have others copy its files; True when that is done. Repeat it until then."""
@@ -99,25 +99,27 @@ class Renter:
         self._storing = asyncio.Lock()
         self._stored: Ledger | None = None
         self._scaling = AutoScaler(settings)
-        named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
-        for name in named - providers.keys():
+
+        used_providers = {rental.provider for rental in ledger.rentals.values()}
+        used_providers.update(request.provider for request in ledger.plan.machines)
+        for name in used_providers - providers.keys():
             ledger = ledger_updates.record_listing_error(ledger, name, "this node has no API key for this provider")
         self.ledger = ledger
         self._watched_at = ledger.charged_at or clock()
-        self._refusals = 0  # in a row, in this check
-        self._error = ""  # that prevents renting, in this check
-        self._recent_errors = deque(("", ""), maxlen=2)  # of the finished checks; a single one raises no alarm
+        self._refusals = 0  # consecutive refused orders in the present check
+        self._error = ""  # the error that prevents renting in the present check
+        self._recent_errors = deque(("", ""), maxlen=2)  # errors of the last two checks; one alone raises no alarm
         self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
         self.waits = ""  # why no more machines are rented
-        self.would_rent: tuple[MatchedOffer, ...] = ()  # if there were a budget
+        self.would_rent: tuple[MatchedOffer, ...] = ()  # the offers that would be rented if there were a budget
 
     async def save_ledger(self) -> None:
-        """Return when the present ledger is on the disk."""
+        """Write the present ledger to disk, unless it is stored already."""
         async with self._storing:
-            present = self.ledger
-            if self._stored is not present:
-                await self._save(present)
-                self._stored = present
+            ledger = self.ledger
+            if self._stored is not ledger:
+                await self._save(ledger)
+                self._stored = ledger
 
     # ---- AUTO_SCALING ----
 
@@ -130,6 +132,7 @@ class Renter:
         now = self._clock()
         to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
         await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
+
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
         self.useful = count_useful_machines(self.ledger, cluster)
         self._refusals = 0
@@ -193,9 +196,13 @@ class Renter:
             choice, self.waits = self._scaling.best_offer(self.ledger, choices, self._clock())
             if choice is None:
                 break
+
             is_rented = await self._rent(choice)
-            ordered = ordered + is_rented
-            self._refusals = 0 if is_rented else self._refusals + 1
+            if is_rented:
+                ordered += 1
+                self._refusals = 0
+            else:
+                self._refusals += 1
             if not (is_rented and choice.offer.is_pool):
                 choices.remove(choice)
         return ordered
@@ -204,12 +211,13 @@ class Renter:
         return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.holds_renter_role()
 
     async def _rent(self, choice: MatchedOffer) -> bool:
-        """Rent one machine; False if there is surely none."""
+        """Order one machine. Return False only if it is certain that none was created."""
         node, token = await self._cluster.create_join_token(INVITED_S + 60 * self._settings.start_minutes)
         name = self.ledger.machine_name(node)
         offer = choice.offer
         order = self._build_order(choice.request, name, token)
         self.ledger = ledger_updates.record_order_intent(self.ledger, offer, choice.request, name, self._clock())
+
         try:
             machine_id = await self._send_order(choice, order)
         except (OrderRefusedError, StorageError) as error:
@@ -258,9 +266,12 @@ class Renter:
                 remedy="Fix the cause; renting is retried automatically.",
                 node=ledger.node,
             )
+
         for provider, account in ledger.accounts.items():
             is_refusing = self._clock() - account.closed_at < 2 * CLOSED_S  # the next attempt follows after CLOSED_S
-            if error := account.closed if is_refusing else "" if ledger.rentals else account.trouble:
+            listing_error = "" if ledger.rentals else account.trouble
+            error = account.closed if is_refusing else listing_error
+            if error:
                 yield Condition(
                     type=ConditionType.PROVIDER_UNAVAILABLE,
                     message=f"no machines can be rented from {provider}",
@@ -277,10 +288,13 @@ class Renter:
         if not self._cluster.holds_renter_role():
             return
         await self._refresh_machine_lists()
+
+        # Decide. Time beyond the usual gap between polls, as when this machine slept, counts toward no deadline.
         before = self.ledger
         now = self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_allowance_s
-        ledger = extend_deadlines_after_pause(ledger_updates.accrue_running_costs(before, now), pause_s, now)
+        ledger = ledger_updates.accrue_running_costs(before, now)
+        ledger = extend_deadlines_after_pause(ledger, pause_s, now)
         self._watched_at = now
         ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
         self.ledger = release_over_limits(ledger, self._settings, now)
@@ -289,24 +303,28 @@ class Renter:
             await self.save_ledger()
         except StorageError as error:  # machines must still be destroyed
             logger.error("%s", error)  # noqa: TRY400
+
+        # Act, unless the role was lost in the meantime.
         if not self._cluster.holds_renter_role():
             return
-        gone = [rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals]
+        departed_nodes = [
+            rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals
+        ]
         ending = actions.machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
-        keeping, until = actions.shutdowns_to_postpone(self.ledger, now)
+        staying, until = actions.shutdowns_to_postpone(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(run_concurrently(gone, self._remove_node, NODE_CALLS, UPKEEP_S))
+            tasks.create_task(run_concurrently(departed_nodes, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
-                due = [rental for rental in keeping if rental.provider == name]
+                due = [rental for rental in staying if rental.provider == name]
                 postpone = partial(self._postpone_shutdown, until=until)
                 tasks.create_task(run_concurrently(due, postpone, PROVIDER_CALLS, UPKEEP_S))
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
-        """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
+        """Read the machine lists that are older than `age_s`. An unused account is read only every SWEEP_S."""
         ledger = self.ledger
         now = self._clock()
-        wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
+        wants_machines = bool(ledger.plan.machines) and not ledger.end_all_at
         async with asyncio.TaskGroup() as tasks:
             for name, provider in self._providers.items():
                 account = ledger.account_status(name)
@@ -314,7 +332,7 @@ class Renter:
                     continue
                 known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
                 is_quiet = account.listed_at - known_since > self._settings.lag_seconds
-                if ledger.rentals or wants_some or not is_quiet or now - account.listed_at >= SWEEP_S:
+                if ledger.rentals or wants_machines or not is_quiet or now - account.listed_at >= SWEEP_S:
                     tasks.create_task(self._refresh_machine_list(name, provider, now))
 
     async def _refresh_machine_list(self, name: str, provider: Provider, now: float) -> None:

@@ -47,8 +47,8 @@ from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 
-ROLE_S = 20.0  # between two checks of the role, and two copies of the ledger
-STEP_S = 900.0  # for one pass: providers are slow during outages
+ROLE_S = 20.0  # the role is checked, or the ledger copied, at this interval
+STEP_S = 900.0  # timeout of one pass; providers are slow during outages
 LEDGER = "/cluster/rental"
 COPY_S = 10.0
 RENTAL = DutySpec(
@@ -64,7 +64,7 @@ Action = Callable[[], Awaitable[None]]
 
 
 class RentalService:
-    """The renting of one node; `async with` opens its accounts."""
+    """Runs the rental services of one node. `async with` opens its provider accounts."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class RentalService:
         calls: SignedRequestSender,
         withdrawn: Container[str] = (),
     ) -> None:
-        """`keys`: by provider; without one this node never rents. `withdrawn`: guests that failed verification."""
+        """`keys` are API keys by provider, without which the node never rents. `withdrawn` guests failed audits."""
         self._node = node
         self._admin = orders
         self._role = ExclusiveRole(RENTER, node.name, node.session, node, node.write, node.clock)
@@ -89,9 +89,9 @@ class RentalService:
         self._saved_ledger = Ledger(cluster=node.state.cluster_id[:8] or "0" * 8, node=node.name)
         self._read_error = ""  # why the stored ledger was discarded
         self._plan_conflicts: list[str] = []  # fields of the plan in the settings that did not take effect
-        self._wakes = set[asyncio.Event]()  # of the services, for users' requests
-        self.renter: Renter | None = None  # while this node has the role
-        self.package: SourcePackage | None = None  # that rented machines download from this node
+        self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
+        self.renter: Renter | None = None  # set while this node has the role
+        self.package: SourcePackage | None = None  # the source that rented machines download from this node
         self._duty = node.duties.register(
             RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
         )
@@ -179,7 +179,7 @@ class RentalService:
         return self._role.other_holder
 
     async def maintain_renter_role(self) -> None:
-        """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
+        """Copy the ledger if another node rents. Otherwise hold the role while there is anything to rent or destroy."""
         other = self.other_renting_node
         ledger = self.ledger
         if other is not None:
@@ -195,7 +195,7 @@ class RentalService:
             logger.warning("this node is not allowed to rent machines right now: %s", reason)
             return
         role = self._node.state.roles[RENTER]
-        if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
+        if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps the seq
             self.renter = self._create_renter(role, before)
             logger.info("this node is now renting machines for the cluster")
             self._wake_services()
@@ -203,7 +203,7 @@ class RentalService:
             self._wake_services()  # the services have been skipping their turns, as after a sleep
 
     def _create_renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
-        """The Renter for the role that this node has just acquired; `before`: the previous lease."""
+        """Create the Renter for the role that this node has just acquired. `before` is the previous lease."""
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
         settings = self._settings
         urls = [self._provider_url(name) for name in self._keys]
@@ -243,7 +243,7 @@ class RentalService:
         await self._file.write(ledger)
 
     async def _load_ledger(self) -> Ledger:
-        """The stored ledger. If it is damaged all machines end: it is not known what has been spent."""
+        """Read the stored ledger. If it is damaged, end all machines, since the spending is then unknown."""
         try:
             return await self._file.read() or self._saved_ledger
         except StorageError as error:
@@ -262,7 +262,8 @@ class RentalService:
         if source is not None:
             await self._fetch_ledger_from_peer(source)
         node = self._node
-        last_renter = [lease.node] if (lease := self._role.lease) else []
+        lease = self._role.lease
+        last_renter = [lease.node] if lease else []
         for peer in dict.fromkeys([*last_renter, *node.state.acting_voters]):
             if is_ledger_complete(node.state, self.ledger):
                 return
@@ -308,7 +309,7 @@ class RentalService:
         yield from self.renter.conditions()
 
     async def set_budget(self, request: BudgetChangeRequest) -> None:
-        """Apply a user's request; it is on the disk when this returns. StorageError if that is impossible."""
+        """Apply a user's request and store it durably. Raise StorageError if that is impossible."""
         if self.renter is None:
             await self._acquire_role()
         if self.renter is None:
@@ -327,11 +328,11 @@ class RentalService:
 
     @property
     def has_provider_key(self) -> bool:
-        """Whether this node has a key."""
+        """Whether this node has an API key for any provider."""
         return bool(self._keys)
 
     def cost_report(self) -> CostReport:
-        """What this node rents, or what is known of it."""
+        """Report the machines and costs in this node's ledger, which may be a copy of another node's."""
         ledger = self.ledger
         renter = self.renter
         is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)

@@ -40,7 +40,8 @@ def inhibit_sleep(command: Sequence[str]) -> Iterator[str]:
     with process:
         assert process.stdout is not None
         try:
-            output = process.stdout.read(200) if select.select([process.stdout], [], [], START_S)[0] else b""
+            readable, _, _ = select.select([process.stdout], [], [], START_S)
+            output = process.stdout.read(200) if readable else b""
             yield "" if output == READY else f"{command[0]}: {output.decode(errors='replace').strip() or 'no response'}"
         finally:
             process.kill()

@@ -31,7 +31,7 @@ class SourcePackage:
 
 
 def build_source_package() -> SourcePackage:
-    """The package of this installation; StorageError if its files cannot be read."""
+    """Pack this installation. Raise StorageError if its files cannot be read."""
     try:
         archive = build_archive(dict(_list_source_files()))
     except (OSError, metadata.PackageNotFoundError) as error:
@@ -59,10 +59,14 @@ def build_archive(files: Mapping[str, Path]) -> bytes:
 def _list_source_files() -> Iterator[tuple[str, Path]]:
     top = _find_project_root()
     setup = tomllib.loads((top / PROJECT).read_text(encoding="utf-8"))["tool"]["setuptools"]
-    modules = [f"{it.rstrip('*')}/**/*.py" for it in setup["packages"]["find"]["include"]]
-    data = [f"{name.replace('.', '/')}/{it}" for name, patterns in setup["package-data"].items() for it in patterns]
+    modules = [f"{package.rstrip('*')}/**/*.py" for package in setup["packages"]["find"]["include"]]
+    data = [
+        f"{name.replace('.', '/')}/{pattern}"
+        for name, patterns in setup["package-data"].items()
+        for pattern in patterns
+    ]
     for base, patterns in ((ROOT, modules + data), (top, INSTALLER)):
-        for path in sorted(path for it in patterns for path in base.glob(it) if path.is_file()):
+        for path in sorted(path for pattern in patterns for path in base.glob(pattern) if path.is_file()):
             yield path.relative_to(base).as_posix(), path
 
 

@@ -17,7 +17,7 @@ from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.json_io import Handlers, json_response
 
 INTERVAL_S = 60.0
-IDLE_PASSES = 10  # between two copies from the leader while no other node rents
+IDLE_PASSES = 10  # while no other node rents, only one pass in this many copies from the leader
 PATH = "/cluster/spending"
 
 logger = logging.getLogger(__name__)
@@ -40,13 +40,17 @@ class SpendingSync:
         renter = self._renting.other_renting_node
         if node.state.is_guest(node.name):
             return
+
         stored = spending = await asyncio.to_thread(read_spending, node.folder)
-        source = renter or (None if next(self._passes) % IDLE_PASSES else current_leader(node.state))
+        source = renter
+        if not source and next(self._passes) % IDLE_PASSES == 0:
+            source = current_leader(node.state)
         if source == node.name:
             source = None
         await self._renting.copy_ledger(source)
         if source and node.state.schema_version > 1:  # 0.3.0 lacks the route
             spending = max(stored, await self._fetch(source), key=lambda copy: copy.total_dollars)
+
         if renter is None and self._renting.has_provider_key:
             spending = spending.record(self._renting.ledger.cluster, self._renting.ledger.spent_dollars, node.clock())
         if spending != stored:

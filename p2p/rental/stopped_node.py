@@ -20,10 +20,10 @@ from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
 
 class OfflineClusterStub:
-    """The cluster of a node that does not run; a `RenterClusterProtocol`."""
+    """Implements `RenterClusterProtocol` for a stopped node, which only destroys machines."""
 
     def holds_renter_role(self) -> bool:
-        """No other node is renting."""
+        """Always claim the role, since there is no running cluster to ask."""
         return True
 
     def view(self) -> ClusterView:
@@ -31,11 +31,11 @@ class OfflineClusterStub:
         return ClusterView()
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
-        """Nothing is rented."""
+        """Raise InvariantError, since a stopped node must not rent."""
         raise InvariantError(f"a machine is rented while all end ({for_s:.0f} s)")
 
     async def drain(self, node: str) -> bool:
-        """No other node can copy its files."""
+        """Report the drain as done, since no other node can copy the files."""
         return bool(node)
 
     async def resume(self, node: str) -> None:
@@ -57,7 +57,7 @@ async def save_plan_for_next_start(file: LedgerFile, plan: RentalPlan) -> None:
 async def destroy_all_machines(
     file: LedgerFile, settings: RentalSettings, keys: Mapping[str, SecretToken], show: Callable[[Ledger], None]
 ) -> None:
-    """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
+    """Destroy the cluster's machines and wait until none is left. Raise RingriftError without a ledger or key."""
     ledger = await file.read()
     clock = SteadyClock()
     if ledger is None:
@@ -69,10 +69,11 @@ async def destroy_all_machines(
             name: await stack.enter_async_context(open_provider_client(name, key, clock, settings.provider_urls[name]))
             for name, key in keys.items()
         }
-        if missing := {it.provider for it in ledger.rentals.values()} - providers.keys():
+        if missing := {rental.provider for rental in ledger.rentals.values()} - providers.keys():
             raise RingriftError(
                 f"machines are rented from {', '.join(sorted(missing))}, but no matching API key is set"
             )
+
         grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})
@@ -84,5 +85,5 @@ async def destroy_all_machines(
 
 
 def order_builder_that_raises(request: MachineRequest, name: str, token: str) -> MachineLaunchSpec:
-    """Nothing is rented."""
+    """Raise InvariantError, since a stopped node must not rent."""
     raise InvariantError(f"{name} is rented while all end ({request.label}, {len(token)})")

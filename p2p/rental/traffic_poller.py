@@ -15,14 +15,14 @@ from p2p.transport.client.signed_calls import CallError
 PATH = "/cluster/traffic"
 LOOPBACK = frozenset({"lo", "lo0"})
 CALL_S = 10.0
-CALLS = 4  # at a time, so that a thousand machines do not fill the owner's link
+CALLS = 4  # few concurrent calls, so that a thousand machines do not fill the owner's link
 BYTES_MAX = 1024
 
 logger = logging.getLogger(__name__)
 
 
 def read_network_counters() -> TrafficCounters:
-    """The counters of this machine or container; blocks."""
+    """Read the network counters of this machine or container. This call blocks."""
     interfaces = [counters for name, counters in psutil.net_io_counters(pernic=True).items() if name not in LOOPBACK]
     return TrafficCounters(
         received_bytes=sum(counters.bytes_recv for counters in interfaces),
@@ -41,7 +41,9 @@ class TrafficPoller:
 
     async def poll(self, ledger: Ledger) -> None:
         """Read the counters, those polled longest ago first; call it every READING_S."""
-        running = (it for it in ledger.rentals.values() if it.phase in {RentalPhase.JOINED, RentalPhase.DRAINING})
+        running = (
+            rental for rental in ledger.rentals.values() if rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}
+        )
         nodes = [rental.node_name for rental in running if rental.traffic.price != FREE]
         self._polled_at = {node: self._polled_at.get(node, 0.0) for node in nodes}
         self.readings = {node: self.readings[node] for node in nodes if node in self.readings}

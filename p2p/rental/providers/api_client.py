@@ -33,10 +33,10 @@ from p2p.transport.client.http_client import HttpClient, iter_body_chunks
 RESPONSE_BYTES_MAX = 8 << 20
 RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same query may succeed
 REFUSALS = frozenset(range(400, 500)) - {408}  # statuses after which nothing was done
-WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each retry, longer by a random share of up to 1
+WAITS_S = (2.0, 4.0, 8.0, 16.0)  # the pause before each retry, which jitter may up to double
 BACKOFF_S_MAX = 120.0  # longest wait when the provider asks to back off; a longer one fails the call
-ORDER_BACKOFF_S_MAX = 30.0  # the same for an order, which is sent while its node may rent, or not at all
-TURN_S_MAX = 300.0  # until a call has its turn
+ORDER_BACKOFF_S_MAX = 30.0  # longest wait for an order, which must be sent while its node still holds the renter role
+TURN_S_MAX = 300.0  # longest time that a call may queue for its endpoint
 
 Content = TypeVar("Content", bound=BaseModel)
 
@@ -51,7 +51,7 @@ class ProviderEndpoint:
     path: str  # each {} stands for an id
     pause_s: float  # the least time between the end of one call and the start of the next
     is_idempotent: bool = False  # changes nothing, so it can be repeated
-    limit_s: float = 30.0  # for one response
+    limit_s: float = 30.0  # timeout for one response
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class ApiResponse:
     retry_after_s: float = 0.0  # for how long the provider wants no such call
 
     def parse(self, content: type[Content]) -> Content:
-        """The content in its expected format; ProviderError if it has another one."""
+        """Parse the body as the model `content`. Raise ProviderError if it does not match."""
         try:
             return content.model_validate_json(self.content)
         except ValidationError as error:
@@ -81,7 +81,7 @@ class ApiResponse:
 
 @dataclass(slots=True)
 class _RateLimitState:
-    """Whose turn it is to call an endpoint, and from when on."""
+    """Serializes the calls to an endpoint, and holds the earliest time for the next one."""
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     free_at: float = 0.0
@@ -101,7 +101,7 @@ class ProviderClient:
         rng: np.random.Generator | None = None,
         spacing_s: float = 0.0,
     ) -> None:
-        """`url`: the beginning of all addresses. `spacing_s`: between the starts of any two calls of the account."""
+        """`url` is the API's base URL. `spacing_s` is the shortest time between the starts of any two calls."""
         parts = urlsplit(url)
         self.provider = provider
         self._address = parts.netloc
@@ -126,9 +126,10 @@ class ProviderClient:
         self, endpoint: ProviderEndpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
     ) -> ApiResponse:
         """Call an endpoint; returns the response, whatever its status, or raises ProviderError if none came."""
-        path = self._prefix + endpoint.path.format(*(quote(it, safe="") for it in ids))
+        path = self._prefix + endpoint.path.format(*(quote(identifier, safe="") for identifier in ids))
         target = f"{path}?{urlencode(query)}" if query else path
         content = b"" if body is None else json.dumps(body).encode()
+
         outcome = await self._send_rate_limited(endpoint, target, content)
         for wait_s in WAITS_S if endpoint.is_idempotent else ():
             if isinstance(outcome, ApiResponse) and outcome.status not in RETRY_STATUSES:
@@ -149,6 +150,7 @@ class ProviderClient:
                 await limit.lock.acquire()
         except TimeoutError:
             raise OrderRefusedError(f"{self.provider}: too many calls are queued") from None
+
         try:
             wait_s = limit.free_at - self._monotonic()
             if wait_s > (BACKOFF_S_MAX if endpoint.is_idempotent else ORDER_BACKOFF_S_MAX):
@@ -182,24 +184,24 @@ class ProviderClient:
             headers["Content-Type"] = "application/json"
         limits = aiohttp.ClientTimeout(total=endpoint.limit_s)
         no_retry = _no_retry_middleware()
-        what = f"{self.provider}: {endpoint.method} {endpoint.path}"
+        call_name = f"{self.provider}: {endpoint.method} {endpoint.path}"
         try:
             async with await self._http.send_streaming(
                 endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=no_retry
             ) as response:
                 parts = [part async for part in iter_body_chunks(response, RESPONSE_BYTES_MAX)]
                 body = b"".join(parts).replace(secret.encode(), b"(key)")
-                logger.debug("%s: status %d", what, response.status)
+                logger.debug("%s: status %d", call_name, response.status)
                 return ApiResponse(response.status, body, _parse_retry_after(response.headers))
         except TimeoutError:
-            return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
+            return ProviderError(f"{call_name}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:
             cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
-            return ProviderError(f"{what}: {one_line(describe_connect_error(cause)).replace(secret, '(key)')}")
+            return ProviderError(f"{call_name}: {one_line(describe_connect_error(cause)).replace(secret, '(key)')}")
 
 
 def _no_retry_middleware() -> aiohttp.ClientMiddlewareType:
-    """Lets a request pass once: aiohttp itself repeats a PUT after a broken connection, which would rent twice."""
+    """Forbid a second send: aiohttp repeats a PUT after a broken connection, which would rent twice."""
     is_sent = False
 
     async def send(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:

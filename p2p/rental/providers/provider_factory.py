@@ -15,9 +15,9 @@ URLS: Mapping[str, str] = {vast.NAME: vast.URL, runpod.NAME: runpod.URL}
 async def open_provider_client(
     provider: str, key: SecretToken, clock: Callable[[], float], url: str = ""
 ) -> AsyncIterator[Provider]:
-    """An account with one of the providers in URLS, until the block ends.
+    """Open an account with one of the providers in URLS, until the block ends.
 
-    `clock`: unix seconds. `url`: another address of its API, for tests.
+    `clock` returns unix seconds. `url` replaces the address of the provider's API.
     """
     spacing_s = runpod.PAUSE_S if provider == runpod.NAME else 0.0  # Vast.ai limits each endpoint instead
     async with ProviderClient(provider, url or URLS[provider], key, spacing_s=spacing_s) as calls:

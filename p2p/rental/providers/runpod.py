@@ -37,12 +37,12 @@ CHANGE = ProviderEndpoint("PATCH", "/pods/{}", PAUSE_S)
 
 CLOUDS = ("SECURE", "COMMUNITY")
 PAGES_MAX = 100
-FIRST_S = 3600.0  # until a new machine stops, unless that is postponed
+FIRST_S = 3600.0  # a new machine stops after this time, unless that is postponed
 SYSTEM_GB = 10  # disk of the container, which is lost whenever it stops
-DISK_DOLLARS = 0.10 / 730  # for a GB and an hour; twice as much for the volume of a stopped machine
+DISK_DOLLARS = 0.10 / 730  # price per GB and hour; the volume of a stopped machine costs twice as much
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
-CORES_EACH = 4  # with each GPU, at least; the catalogue does not say
+CORES_EACH = 4  # assumed cores per GPU, since the catalog has no figure
 UNSUPPORTED = re.compile(r"\b(AMD|[GQ]?[VP]100S?|[KMP]\d{1,4}|GTX (9|10)\d\d|TITAN (V|Xp?))\b", re.IGNORECASE)
 DETAILS_MAX = 10  # machines that one listing queries; the others count as starting until a later one
 PLENTIFUL = frozenset({"MEDIUM", "HIGH"})  # availabilities at which an offer is ordered repeatedly
@@ -67,7 +67,7 @@ class _GpuType(BaseModel):
     name: str = ""
     availability: str = ""
     memory: float | None = None  # GB
-    price: dict[str, float | None]  # for one, by cloud in small letters
+    price: dict[str, float | None]  # price per GPU and hour, by the cloud's name in lower case
     most: dict[str, int | None] = Field({}, alias="maxCount")
     data_centers: list[_DataCenter] | None = Field(None, alias="dataCenters")
 
@@ -91,7 +91,7 @@ class _Pod(BaseModel):
     id: str
     name: str | None = None
     status: str
-    cost: float | None = None  # of its GPUs, for an hour
+    cost: float | None = None  # hourly price of the pod's GPUs
     cloud: str | None = None
     data_center: str | None = Field(None, alias="dataCenterId")
     gpu: str | None = Field(None, validation_alias=AliasPath("gpu", "id"))
@@ -124,15 +124,15 @@ _BootKey = tuple[str, datetime | None]  # a machine, and when it was started las
 
 
 class RunpodProvider:
-    """One account; a `Provider`."""
+    """Implements `Provider` for one Runpod account."""
 
     name = NAME
 
     def __init__(self, calls: ProviderClient, clock: Callable[[], float]) -> None:
-        """`clock`: unix seconds."""
+        """`clock` returns unix seconds."""
         self._calls = calls
         self._clock = clock
-        self._running: dict[_BootKey, _PodRuntime] = {}  # of machines whose container runs
+        self._running: dict[_BootKey, _PodRuntime] = {}  # cached details of the machines whose container is running
 
     async def search_offers(self, search: provider.OfferSearchCriteria) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
@@ -145,13 +145,15 @@ class RunpodProvider:
             gpus = _require_status(await self._calls.request(OFFERS, query=query)).parse(_GpuCatalog).gpus
             parsed = (offer for gpu in gpus for offer in _parse_offers(gpu, cloud, search))
             offers += (offer for offer in parsed if provider.meets_requirements(offer, search))
-        return sorted(offers, key=lambda it: it.dollars_per_hour)
+        return sorted(offers, key=lambda offer: offer.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read."""
         pods = [pod async for pod in self._list_pods() if pod.status != GONE]
         running = {_pod_boot_identity(pod): pod for pod in pods if pod.status == "RUNNING"}
-        self._running = {start: it for start, it in self._running.items() if start in running}
+
+        # The list lacks the ports of running machines, so fetch them once for each boot.
+        self._running = {boot: runtime for boot, runtime in self._running.items() if boot in running}
         for start in list(running.keys() - self._running.keys())[:DETAILS_MAX]:
             runtime = running[start].runtime or await self._fetch_pod_runtime(running[start].id)
             if runtime is not None:
@@ -187,28 +189,29 @@ class RunpodProvider:
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
     async def _fetch_pod_runtime(self, machine_id: str) -> _PodRuntime | None:
-        """What the list does not say of a running machine; None while its container starts, or if it is gone."""
+        """Fetch the ports of a running machine. Return None while its container is starting, or if it is gone."""
         response = await self._calls.request(MACHINE, machine_id)
         return None if response.status == 404 else _require_status(response).parse(_Pod).runtime
 
 
 def _require_last_page(page: _PodListPage) -> None:
-    """ProviderError if the last page says in some way that there is another one."""
+    """Raise ProviderError if a page without a cursor hints that more pages follow."""
     fields = {**(page.model_extra or {}), **(page.pagination.model_extra or {})}
-    odd = [name for name, value in fields.items() if value and PAGING.search(name)]
-    if odd or page.pagination.has_next_page:
+    paging_fields = [name for name, value in fields.items() if value and PAGING.search(name)]
+    if paging_fields or page.pagination.has_next_page:
         raise ProviderError(
-            f"{NAME} returned a paginated machine list with no way to get the next page ({', '.join(odd)})"
+            f"{NAME} returned a paginated machine list with no way to get the next page ({', '.join(paging_fields)})"
         )
 
 
 def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteria) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price = gpu.price.get(cloud.lower())
-    most = gpu.most.get(cloud.lower())
+    gpus_max = gpu.most.get(cloud.lower())
     is_wanted = not search.gpu or any(is_same_gpu(search.gpu, name) for name in (gpu.id, gpu.name))
-    if not price or (most is not None and most < search.gpus) or not is_wanted:
+    if not price or (gpus_max is not None and gpus_max < search.gpus) or not is_wanted:
         return
+
     dollars = price * search.gpus + (SYSTEM_GB + search.disk_gb) * DISK_DOLLARS
     centers = gpu.data_centers or [_DataCenter(id="", availability=gpu.availability)]
     for center in centers:
@@ -278,7 +281,9 @@ def _parse_machine(pod: _Pod, runtime: _PodRuntime | None) -> ListedMachine:
         dollars_per_hour=(pod.cost or 0.0) + stored_gb * DISK_DOLLARS,
         started_at=None if started_at is None else started_at.timestamp(),
         host=f"{pod.data_center or pod.cloud or ''} {pod.gpu or ''}".strip(),
-        addresses={it.private: f"{it.ip}:{it.public}" for it in ports if it.ip and it.public and it.type == "tcp"},
+        addresses={
+            port.private: f"{port.ip}:{port.public}" for port in ports if port.ip and port.public and port.type == "tcp"
+        },
         status_message=pod.status,
     )
 
@@ -302,7 +307,7 @@ def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
 
 
 def _parse_error_body(response: ApiResponse) -> _ErrorBody | None:
-    """The description of an error; None if it has another format, so that the provider's API has not written it."""
+    """Parse an error of the provider's API. Return None if the body has another format, and so another source."""
     try:
         return _ErrorBody.model_validate_json(response.content)
     except ValidationError:

@@ -24,7 +24,7 @@ from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClien
 NAME = "vast"
 URL = URLS[NAME]
 
-PAUSE_S = 5.5  # the longest that the provider's documents name for any endpoint
+PAUSE_S = 5.5  # the longest interval between calls that the provider documents for any endpoint
 OFFERS = ProviderEndpoint("POST", "/api/v0/bundles/", PAUSE_S, is_idempotent=True)
 MACHINES = ProviderEndpoint("GET", "/api/v1/instances/", PAUSE_S, is_idempotent=True)
 RENT = ProviderEndpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
@@ -32,15 +32,15 @@ DESTROY = ProviderEndpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
 DESTROY_MANY = ProviderEndpoint("DELETE", "/api/v0/instances/", PAUSE_S)
 
 DESTROY_BATCH = 64  # machines in one call, as the provider's own client sends them
-OFFERS_MAX = 256  # the cheapest may be avoided hosts, or have expensive traffic
+OFFERS_MAX = 256  # many offers are read, since the cheapest may be avoided hosts or have expensive traffic
 MB_PER_GB = 1000
 CAPABILITY_SCALE = 100  # `compute_cap` 890 is 8.9
 UNKNOWN_DOLLARS_PER_GB = 0.02  # for an offer that names no traffic price
 PAGE = 25  # machines; the provider's maximum page size
 PAGES_MAX = 100
-BID_SHARE = 1.05  # of the least bid, which may rise until the order comes
-BID_DOLLARS = (0.001, 32.0)  # per hour; the provider refuses other bids
-START_CHARS_MAX = 4048  # of `onstart`, as the reference of the API says; other pages say 16 KB
+BID_SHARE = 1.05  # factor on the minimum bid, which may rise before the order arrives
+BID_DOLLARS = (0.001, 32.0)  # the lowest and highest hourly bids that the provider accepts
+START_CHARS_MAX = 4048  # limit on `onstart` in the API reference; other pages say 16 KB
 FATAL_MESSAGES = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
 CLOSED_CODES = ("auth_error", "insufficient_credit")
 STATUSES: Mapping[str, MachineStatus] = {
@@ -130,7 +130,7 @@ class _OrderResponse(BaseModel):
 
 
 class VastProvider:
-    """One account; a `Provider`."""
+    """Implements `Provider` for one Vast.ai account."""
 
     name = NAME
 
@@ -163,13 +163,16 @@ class VastProvider:
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * provider.GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = _gpu_name_filter(search.gpu)
+
         listed = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
-        offers = [_parse_offer(it, spot=search.spot) for it in listed if not search.spot or it.min_bid is not None]
+        offers = [
+            _parse_offer(entry, spot=search.spot) for entry in listed if not search.spot or entry.min_bid is not None
+        ]
         price_max = search.dollars_per_hour_max
         bid_max = BID_DOLLARS[1]
-        affordable = (it for it in offers if it.dollars_per_hour <= price_max and it.bid <= bid_max)
-        suitable = (it for it in affordable if provider.meets_requirements(it, search))
-        return sorted(suitable, key=lambda it: it.dollars_per_hour)
+        affordable = (offer for offer in offers if offer.dollars_per_hour <= price_max and offer.bid <= bid_max)
+        suitable = (offer for offer in affordable if provider.meets_requirements(offer, search))
+        return sorted(suitable, key=lambda offer: offer.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read or a part of it is missing."""
@@ -178,12 +181,12 @@ class VastProvider:
         totals = list[int]()
         for _ in range(PAGES_MAX):
             page = _require_ok(await self._calls.request(MACHINES, query=query)).parse(_InstanceListPage)
-            instances.update((it.id, it) for it in page.instances)
+            instances.update((instance.id, instance) for instance in page.instances)
             totals.append(page.total_instances)
             if not page.next_token:
                 if len(instances) < min(totals):  # machines are rented and destroyed between pages
                     raise ProviderError(f"{NAME} lists {len(instances)} machines of {page.total_instances}")
-                return [_parse_machine(it) for it in instances.values()]
+                return [_parse_machine(instance) for instance in instances.values()]
             query["after_token"] = page.next_token
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
@@ -200,6 +203,8 @@ class VastProvider:
         refusal = _classify_error(response, result)
         if result.new_contract is None:
             raise refusal
+
+        # The failed order has left a machine behind, whose disk costs money.
         try:
             await self.destroy(str(result.new_contract))
         except ProviderError as error:
@@ -217,12 +222,16 @@ class VastProvider:
             raise _classify_error(response, result)
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
-        """End many machines: one at a time, a hundred would take ten minutes. A refused batch stops no other."""
+        """Destroy machines in batches, since a hundred single calls take ten minutes.
+
+        A refused batch does not stop the others.
+        """
         errors = []
         for first in range(0, len(machine_ids), DESTROY_BATCH):
             batch = [int(machine_id) for machine_id in machine_ids[first : first + DESTROY_BATCH]]
             response = await self._calls.request(DESTROY_MANY, body={"instance_ids": batch})
-            if not (result := _parse_order_response(response)).success:
+            result = _parse_order_response(response)
+            if not result.success:
                 errors.append(_classify_error(response, result))
         if errors:
             raise errors[0]
@@ -232,15 +241,16 @@ class VastProvider:
 
 
 def _gpu_name_filter(gpu: str) -> Mapping[str, object]:
-    """The provider compares exactly, and a few of its names, such as `RTX 6000Ada`, follow no rule."""
+    """Match both the typed and the normalized GPU name, since names such as `RTX 6000Ada` follow no rule."""
     names = sorted({gpu.replace("_", " "), normalize_gpu_name(gpu)})
     return {"eq": names[0]} if len(names) == 1 else {"in": names}
 
 
 def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
-    least = offer.min_bid or 0.0
-    bid = max(BID_DOLLARS[0], math.ceil(round(least * BID_SHARE * 1000, 6)) / 1000) if spot else 0.0
-    disk = max(0.0, offer.dph_total - least) if offer.storage_total_cost is None else offer.storage_total_cost
+    min_bid = offer.min_bid or 0.0
+    # Round the bid up to a tenth of a cent. The inner rounding removes floating-point noise.
+    bid = max(BID_DOLLARS[0], math.ceil(round(min_bid * BID_SHARE * 1000, 6)) / 1000) if spot else 0.0
+    disk_price = max(0.0, offer.dph_total - min_bid) if offer.storage_total_cost is None else offer.storage_total_cost
     return MachineOffer(
         provider=NAME,
         offer_id=str(offer.id),
@@ -248,7 +258,7 @@ def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
         gpus=offer.num_gpus,
         cores=int(offer.cpu_cores_effective or 1),
         spot=spot,
-        dollars_per_hour=bid + disk if spot else offer.dph_total,
+        dollars_per_hour=bid + disk_price if spot else offer.dph_total,
         host=str(offer.machine_id),
         bid=bid,
         traffic_price=offer.traffic_price,
@@ -292,10 +302,10 @@ def _parse_machine(instance: _Instance) -> ListedMachine:
     status = _parse_status(instance)
     host = (instance.public_ipaddr or "").strip()
     ports = instance.ports or {}
-    named = f"[{host}]" if ":" in host else host
-    mappings = {inner.removesuffix("/tcp"): mappings[0].port for inner, mappings in ports.items() if mappings}
-    runs = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}
-    price = instance.dph_total if runs or instance.storage_total_cost is None else instance.storage_total_cost
+    url_host = f"[{host}]" if ":" in host else host
+    mappings = {inner.removesuffix("/tcp"): bindings[0].port for inner, bindings in ports.items() if bindings}
+    may_be_running = status in {MachineStatus.STARTING, MachineStatus.RUNNING, MachineStatus.UNKNOWN}
+    price = instance.dph_total if may_be_running or instance.storage_total_cost is None else instance.storage_total_cost
     return ListedMachine(
         provider=NAME,
         machine_id=str(instance.id),
@@ -305,7 +315,9 @@ def _parse_machine(instance: _Instance) -> ListedMachine:
         started_at=instance.start_date,
         spot=bool(instance.is_bid),
         host="" if instance.machine_id is None else str(instance.machine_id),
-        addresses={int(inner): f"{named}:{outer}" for inner, outer in mappings.items() if host and inner.isdecimal()},
+        addresses={
+            int(inner): f"{url_host}:{outer}" for inner, outer in mappings.items() if host and inner.isdecimal()
+        },
         status_message=one_line(redact_text(instance.status_msg or instance.actual_status or "")),
         traffic_price=FREE if instance.inet_down_cost is None else instance.traffic_price,  # FREE: keep the offer's
     )
@@ -316,12 +328,12 @@ def _parse_status(instance: _Instance) -> MachineStatus:
         return MachineStatus.STOPPED
     status = STATUSES.get(instance.actual_status or "", MachineStatus.UNKNOWN)
     message = (instance.status_msg or "").lower()
-    gives_up = status is MachineStatus.STARTING and any(it in message for it in FATAL_MESSAGES)
-    return MachineStatus.FAILED if gives_up else status
+    is_fatal = status is MachineStatus.STARTING and any(phrase in message for phrase in FATAL_MESSAGES)
+    return MachineStatus.FAILED if is_fatal else status
 
 
 def _require_ok(response: ApiResponse) -> ApiResponse:
-    """The response to a query; ProviderError if it is a refusal."""
+    """Return a successful response, or raise the ProviderError that matches its failure."""
     if response.status != 200:
         raise _classify_error(response, _parse_order_response(response))
     return response
@@ -335,9 +347,9 @@ def _parse_order_response(response: ApiResponse) -> _OrderResponse:
 
 
 def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
-    """The error for a response that is not the expected one; it says whether a machine may have been made."""
+    """Build the error for an unexpected response. Its class tells whether a machine may have been created."""
     text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
-    if response.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
+    if response.status in {401, 402, 403} or any(code in result.error_text for code in CLOSED_CODES):
         return provider.AccountBlockedError(text)
     if "no_such_ask" in result.error_text:
         return provider.OfferGoneError(text)
