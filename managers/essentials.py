@@ -14,7 +14,7 @@ from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 
 ANCHORS = 2  # former champions that gauntlets and canaries use by default; the first is the target of a rollback
-LEDGER_LAG_S = 600.0  # by which a ledger may trail the renter's lease: a slow provider delays its updates
+LEDGER_LAG_S = 600.0  # a ledger may trail the renter's lease by this long, since a slow provider delays its updates
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def is_ledger_complete(state: ClusterState, ledger: Ledger | None) -> bool:
 
 
 def describe_missing(state: ClusterState, nets: Collection[str], ledger: Ledger | None) -> list[str]:
-    """A line for each essential thing that is lacking where only these nets and this ledger are stored."""
+    """Describe each essential thing that is missing from a store with only these nets and this ledger."""
     missing = [
         f"{net.role} of {net.game} ({sha256[:16]}) is missing or damaged"
         for sha256, net in essential_nets(state).items()

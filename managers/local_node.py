@@ -44,7 +44,7 @@ from managers.state.records.jobs import Job
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 
-WRITE_TIMEOUT_S = 2.5  # for an admin request; the user gets a response within 3 s even without a quorum
+WRITE_TIMEOUT_S = 2.5  # timeout of an admin's write, so that the user gets a response within 3 s even without a quorum
 
 logger = logging.getLogger(__name__)
 
@@ -86,7 +86,7 @@ class LocalNode:
         gossip: GossipView,
         breaker: CircuitBreaker,
     ) -> None:
-        """`breaker` is that of this node's calls to the others."""
+        """`breaker` guards this node's calls to other nodes."""
         self.name = settings.local.node.node_id
         self.session = run.own.session
         self.live_settings = settings
@@ -102,7 +102,7 @@ class LocalNode:
         self.status = LocalObservations()
         self.conditions = ConditionRegistry(run.clock)
         self.duties = DutyRegistry(self.conditions, run.clock, self.name)
-        self.supervisors: list[Supervisor] = []  # that of the pipeline, then that of the services around it
+        self.supervisors: list[Supervisor] = []  # first the pipeline's supervisor, then that of the services around it
 
         identity = NodeIdentity(self.name, self.session, run.own.is_guest)
         self.events = NodeEventPublisher(run.router, self.name, time.monotonic)
@@ -144,7 +144,7 @@ class LocalNode:
         return bool(self.consensus.write_problem)
 
     def proposer(self, name: str) -> Proposer:
-        """The proposer with this client name; made once and then shared, except those for attempts of jobs."""
+        """Return the shared proposer with this client name. Attempts of jobs get a new one, which is not kept."""
         proposer = self._proposers.get(name) or Proposer(self.consensus, self._proposer_client_name(name), self.clock)
         return proposer if name.startswith("jobs/") else self._proposers.setdefault(name, proposer)
 
@@ -173,7 +173,8 @@ class LocalNode:
 
     def observe_peer_time(self, peer_time: float) -> None:
         """Record the timestamp of another node's command; it may confirm that this node's clock has missed a pause."""
-        if isinstance(self.clock, SteadyClock) and (step_s := self.clock.catch_up_with_peer(peer_time)):
+        step_s = self.clock.catch_up_with_peer(peer_time) if isinstance(self.clock, SteadyClock) else 0.0
+        if step_s:
             logger.warning("this machine was suspended or its clock was corrected: skipping ahead %.0f s", step_s)
 
     def _proposer_client_name(self, name: str) -> str:
@@ -191,7 +192,7 @@ class LocalNode:
     @property
     def service_statuses(self) -> dict[str, ServiceStatus]:
         """The status of all services, by name."""
-        return {name: status for it in self.supervisors for name, status in it.status().items()}
+        return {name: status for supervisor in self.supervisors for name, status in supervisor.status().items()}
 
     # ---- machines and jobs, as far as this node knows ----
 
@@ -205,8 +206,8 @@ class LocalNode:
         """Nodes that get no jobs now, and why."""
         at = self.membership.stall_adjusted_now(time.monotonic())
         unfit = self.membership.unfit_nodes(self.state, at)
-        own = self.machine.unfit_message
-        return unfit | {self.name: own} if own else unfit
+        own_reason = self.machine.unfit_message
+        return unfit | {self.name: own_reason} if own_reason else unfit
 
     def node_schemas(self) -> Mapping[str, int]:
         """The newest schema that each other member supports; the leader knows it of all that send heartbeats."""
@@ -231,7 +232,7 @@ class LocalNode:
 
     @property
     def machines(self) -> Mapping[str, ReportedCapacity]:
-        """The free memory, GPUs and running jobs in those reports."""
+        """The free memory, GPUs and running jobs of each node in `reports`."""
         return reported_capacities(self.reports)
 
     @property

@@ -10,14 +10,14 @@ for people and external subscribers: no service here subscribes to them.
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from types import TracebackType
-from typing import Protocol, Self
+from typing import Self
 
 from managers.audit.gauntlet_verifier import GauntletVerifier
-from managers.cluster.download_reports import ChampionInstallReports, PendingNetDownload, Receipts
+from managers.cluster.download_reports import ChampionInstallReports
 from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.cluster.self_description import build_join_command
 from managers.deciders.decider_set import DeciderSet
@@ -33,8 +33,9 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, c
 from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_shortage, find_better_leader
+from managers.exchange_port import FileExchange
 from managers.jobs.distillation import DistillationService, LocalTrainingRunner
-from managers.jobs.game_counts import COUNTING_DUTY, GameCountReporter
+from managers.jobs.game_counts import COUNTING_DUTY
 from managers.jobs.gpu.occupancy import count_jobs_per_gpu
 from managers.jobs.offline_selfplay import NoQuorumSelfplay
 from managers.local_node import LocalNode
@@ -49,7 +50,6 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload
-from managers.state.ports import JobInputs
 from managers.state.proposer import Proposer
 from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord
@@ -57,17 +57,17 @@ from managers.state.records.members import DISTILLATION_LEADER
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 
-PASS_S = 1.0  # between two passes of a controller while the state does not change
-PASS_MIN_S = 0.05  # between two passes while it changes often
-WAKE_S_PER_MEMBER = 0.005  # between two early passes in a large cluster, where each pass visits all members and jobs
+PASS_S = 1.0  # time between two passes of a controller while the state does not change
+PASS_MIN_S = 0.05  # shortest time between two passes, however often the state changes
+WAKE_S_PER_MEMBER = 0.005  # spaces early passes in a large cluster, where each pass visits all members and jobs
 PROPOSALS_MAX = 128  # commands of a decision that the leader proposes at the same time
-IDLE_S = 5.0  # between checks of the disk while the node is idle; also how long it must be idle
-MEASURE_S = 4.0  # between two measurements of the machine: one for each heartbeat
-STEP_TIMEOUT_S = 120.0  # for one pass; disks are slow at times
-ROLLBACK_S = 5.0  # between two evaluations of the canary games; each costs some milliseconds
-CHECK_S = 30.0  # between two checks of the canonical files against the champions' digests
-MONITOR_S = 5.0  # between two updates of the learning duties; each visits all jobs
-CLEAN_S = 300.0  # between two clean-ups of job folders, and of unfinished files
+IDLE_S = 5.0  # a node that has been idle for this long checks its disk only at this interval
+MEASURE_S = 4.0  # the machine is measured at this interval, once for each heartbeat
+STEP_TIMEOUT_S = 120.0  # timeout of one pass; disks are slow at times
+ROLLBACK_S = 5.0  # canary games are evaluated at this interval, which costs some milliseconds
+CHECK_S = 30.0  # canonical files are checked against the champions' digests at this interval
+MONITOR_S = 5.0  # the learning duties are updated at this interval, which visits all jobs
+CLEAN_S = 300.0  # job folders and unfinished files are cleaned up at this interval
 
 # A node's duty: the services that it runs on its own initiative
 REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION", "RATINGS"})  # only of nets that people submit
@@ -87,45 +87,6 @@ Decide = Callable[[ClusterState, float], Decision]
 Tick = Callable[[], Awaitable[None]]
 
 
-class FileExchange(Protocol):
-    """What the pipeline needs of the file exchange with other nodes (p2p/file_services/file_exchange.py)."""
-
-    @property
-    def inputs(self) -> JobInputs:
-        """Fetches nets, and the files that jobs need."""
-
-    @property
-    def game_counter(self) -> GameCountReporter:
-        """Counts the games that enough nodes hold."""
-
-    @property
-    def audit_failures(self) -> Mapping[str, str]:
-        """Guests whose games failed this node's audit, each with the reason."""
-
-    @property
-    def peer_champions(self) -> Mapping[str, Mapping[str, str]]:
-        """Digests of the champions that other nodes have installed, by node and configuration."""
-
-    @property
-    def awaited_champions_by_node(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
-        """Champions that are not installed yet, by node and digest."""
-
-    @property
-    def download_receipts(self) -> Mapping[str, Receipts]:
-        """How this node and its neighbours have downloaded their champions, by node."""
-
-    @property
-    def lost(self) -> Set[str]:
-        """Nets that no node can send."""
-
-    @property
-    def conditions(self) -> Iterator[Condition]:
-        """What is wrong with the verification of games."""
-
-    def guest_withdrawal_times(self) -> Mapping[str, float]:
-        """Guests whose results are no longer used, and since when."""
-
-
 class Pipeline:
     """The learning loop of one node; `async with` runs it, leaving it stops and requeues all jobs."""
 
@@ -136,16 +97,19 @@ class Pipeline:
         self.node = node
         self.files = files
         self.duty = duty
-        self.consensus, self.router, self.journal = consensus, node.router, node.router.journal  # documented names
+        self.consensus = consensus  # documented, like `router` and `journal`
+        self.router = node.router
+        self.journal = node.router.journal
         self.start_hooks: list[Tick] = []  # awaited before any service runs, if this node leads from the start
         self._wakes: set[asyncio.Event] = set()
         self._was_member = False
         self._write_problem = ""  # why the latest decision could not be written
         self._worked_at = time.monotonic()  # when a job last ran here
         self._installed_champions: object = None  # what the state said of champions when they were all installed
-        self._done_at = {"job folders": time.monotonic()}  # by task; not at the start: the state may lack jobs then
-        self._weights: Mapping[str, float] = {}  # of the curriculum, as last published
-        self._damaged: tuple[Condition, ...] = ()  # canonical files, at the last check
+        # When each infrequent task last ran. Job folders are not cleaned at the start, when the state may lack jobs.
+        self._done_at = {"job folders": time.monotonic()}
+        self._weights: Mapping[str, float] = {}  # the curriculum weights that were last published
+        self._damaged: tuple[Condition, ...] = ()  # the canonical files that failed the last check
 
         # this node's machine
         self._resources = ResourceMonitor(settings.local, node.folder.root, create_gpu_probe())
@@ -187,12 +151,14 @@ class Pipeline:
         for condition in await asyncio.to_thread(self.node.installer.repair_registry, self.node.clock()):
             logger.warning("%s: %s: %s", condition.game, condition.reason.lower(), condition.message)
         await self.promotion.log.open(self.node.folder.promotion_requests)
+
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
         if self.consensus.leader_term is not None:  # leads already, as in a cluster of one: joins without waiting
             await self._join_and_claim_if_elected()
             for hook in self.start_hooks:
                 await hook()
+
         await self._stack.enter_async_context(self._work)
         self._stack.push_async_callback(self._stop_and_requeue_jobs)  # runs after the supervisor has stopped
         await self._stack.enter_async_context(self.supervisor)
@@ -236,7 +202,11 @@ class Pipeline:
         """The current nets that no node can send, by configuration; only the leader knows them."""
         lost = self.files.lost
         learners = self.node.state.learners.values()
-        return {it.game: it.current for it in learners if it.current is not None and it.current in lost}
+        return {
+            learner.game: learner.current
+            for learner in learners
+            if learner.current is not None and learner.current in lost
+        }
 
     @property
     def conditions(self) -> Iterator[Condition]:
@@ -287,6 +257,7 @@ class Pipeline:
         decide_rollbacks = self._bind_decider(lambda deciders: deciders.rollbacks.decide)
         roll_back = partial(self._run_controller, "ROLLBACK", decide_rollbacks, in_thread=True)
         choose_voters = partial(self._run_controller, "VOTER_POLICY", partial(self._choose_voters, VoterPolicy()))
+
         services = [
             self._periodic_service("JOB_MANAGER", self._reconcile_jobs, critical=True),
             self._periodic_service("MEMBERSHIP", self._ensure_membership, critical=True),
@@ -394,9 +365,9 @@ class Pipeline:
         """
         problem = ""
         self.node.status.waits[name] = decision.waits
-        step = PROPOSALS_MAX if self.node.is_leader else 1
-        for first in range(0, len(decision.commands), step):
-            payloads = decision.commands[first : first + step]
+        batch_size = PROPOSALS_MAX if self.node.is_leader else 1
+        for first in range(0, len(decision.commands), batch_size):
+            payloads = decision.commands[first : first + batch_size]
             try:
                 results = await proposer.propose_batch(payloads)
             except StorageError as error:
@@ -430,23 +401,30 @@ class Pipeline:
     def _filter_dispatchable(self, state: ClusterState) -> ClusterState:
         """The state without the queued jobs that this node does not dispatch."""
         disabled = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
-        disabled |= {"gauntlet"} if self.duty <= EXPERIMENTS else set()
+        if self.duty <= EXPERIMENTS:
+            disabled.add("gauntlet")
+        if not disabled:
+            return state
         active = {
             name: job for name, job in state.jobs.active.items()
             if job.status is not JobStatus.QUEUED or job.kind not in disabled
         }  # fmt: skip
         jobs = state.jobs.model_copy(update={"active": active})
-        return state.model_copy(update={"jobs": jobs}) if disabled else state
+        return state.model_copy(update={"jobs": jobs})
 
     def _pending_gauntlet_chunks(self, state: ClusterState) -> Mapping[str, PendingChunks]:
         """The chunks that each running gauntlet has yet to play, by job, as its node last reported them."""
         running = self.node.jobs.running
-        own = {name: parse_pending_chunks(it.progress) for name, it in running.items() if it.job.kind == "gauntlet"}
-        return {**self.node.membership.pending_chunks(state), **own}
+        own_chunks = {
+            name: parse_pending_chunks(attempt.progress)
+            for name, attempt in running.items()
+            if attempt.job.kind == "gauntlet"
+        }
+        return {**self.node.membership.pending_chunks(state), **own_chunks}
 
     def _choose_voters(self, policy: VoterPolicy, state: ClusterState, now: float) -> Decision:
         absent_s = self.node.membership.ineligible_voters_s(state, time.monotonic())
-        self.node.status.silent_s = {node: for_s for node, for_s in absent_s.items() if for_s}
+        self.node.status.silent_s = {node: seconds for node, seconds in absent_s.items() if seconds}
         self.node.status.voter_change_wait = describe_voter_shortage(state, absent_s)
         decision = policy.decide(state, now, absent_s)
         self.node.status.better_leader = find_better_leader(state, policy.stable)
@@ -476,7 +454,9 @@ class Pipeline:
             count = await asyncio.to_thread(self.files.game_counter.delete_abandoned_files, self.node.clock())
             if count:
                 logger.info("removed %d unfinished files left by killed processes", count)
-        interval_s = IDLE_S - PASS_S / 2 if time.monotonic() - self._worked_at >= IDLE_S else 0.0
+
+        is_idle = time.monotonic() - self._worked_at >= IDLE_S
+        interval_s = IDLE_S - PASS_S / 2 if is_idle else 0.0
         if not (self.files.game_counter.is_report_due and self._is_due("data", interval_s)):
             return
         with self._counting.track_attempt():
@@ -533,21 +513,26 @@ class Pipeline:
     async def _install_champions(self) -> None:
         state = self.node.state
         now = self.node.clock()
-        champions = [(it.game, it.current_reign, it.blocked, it.rollbacks) for it in state.learners.values()]
+        champions = [
+            (learner.game, learner.current_reign, learner.blocked, learner.rollbacks)
+            for learner in state.learners.values()
+        ]
         if champions == self._installed_champions and not self._is_due("champions", IDLE_S - PASS_S / 2):
             return
+
         conditions = await asyncio.to_thread(self.node.installer.install_champions, state, now)
         if self._is_due("canonical files", CHECK_S):
             self._damaged = await asyncio.to_thread(self.node.installer.verify_installed, state, now)
         for condition in (*conditions, *self._damaged):
             self._report_file_condition(condition)
-        self.node.status.champion_files = (*(it for it in conditions if it.reason != "Installed"), *self._damaged)
+        problems = (condition for condition in conditions if condition.reason != "Installed")
+        self.node.status.champion_files = (*problems, *self._damaged)
         self._installed_champions = None if self.node.status.champion_files else champions
 
     def _report_file_condition(self, condition: Condition) -> None:
         """Log a new condition, and emit an event for a damaged file; one that differs only in its text is not new."""
-        known = {(it.key, it.reason) for it in self.node.status.champion_files}
-        if (condition.key, condition.reason) in known:
+        reported = {(earlier.key, earlier.reason) for earlier in self.node.status.champion_files}
+        if (condition.key, condition.reason) in reported:
             return
         log = logger.error if condition.needs_attention else logger.info
         log("distribution: canonical net of %s: %s: %s", condition.game, condition.reason.lower(), condition.message)
@@ -585,7 +570,7 @@ class Pipeline:
     def _on_applied(self, before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         self.journal.advance(after.seq)
         self.node.events.publish_transitions(before, after, result)
-        only_counts = [it.what for it in result.transitions] == [TransitionKind.DATA_COUNTED]
+        only_counts = [transition.what for transition in result.transitions] == [TransitionKind.DATA_COUNTED]
         if not result.accepted or only_counts:  # counts come all the time, and can wait for the next pass
             return
         if len(after.members) <= SMALL_CLUSTER_MAX or self._is_due("wake", WAKE_S_PER_MEMBER * len(after.members)):
