@@ -462,7 +462,7 @@ def _ready_jobs(state: ClusterState, now: float) -> list[Job]:
 def _retry_wait_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
     for job in state.jobs.active.values():
         if job.status is JobStatus.QUEUED and (reason := describe_retry(job, now)):
-            yield wait_condition(job.game, job.kind, f"{job.id} is {reason}")
+            yield wait_condition(job.game, job.kind, f"{job.id}: {reason}")
 
 
 def parent_gauntlet_node(job: Job, state: ClusterState) -> str | None:

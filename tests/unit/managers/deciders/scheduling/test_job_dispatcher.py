@@ -100,6 +100,9 @@ def test_a_failed_job_waits_for_its_next_attempt():
     name = cluster.enqueue(selfplay())
     cluster.do(Fail(job=name, fence=cluster.start_job(name), reason="it broke", retry_after_s=10))
     assert decide(cluster) == []
+    settings = build_settings(*GAMES)
+    (wait,) = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now).waits
+    assert wait.message == f"{name}: next attempt in 10 s; attempt 1 failed: it broke"
     cluster.advance(10)
     assert decide(cluster) == [f"+{name} a"]
 
