@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Installs or upgrades RingRift on all machines of a cluster over SSH: one first, then groups, the leader last.
 
-Run it in a checkout of the version that the machines shall have:
+Run it in a checkout of the version that the machines should get:
 
     .venv/bin/python deploy/deploy_cluster_resilience.py             # the machines in config/distributed_hosts.yaml
     .venv/bin/python deploy/deploy_cluster_resilience.py --back      # to the version that they had before
 
-What runs on the machines goes on while this version is installed beside it. When a node does not get well, all that
-were restarted go back. After an interruption the same command goes on.
+The nodes keep running while this version is installed beside theirs. If a node does not become healthy, all restarted
+nodes are rolled back. After an interruption, run the same command again to continue.
 """
 
 import argparse
@@ -26,7 +26,7 @@ TOKENS = ("RINGRIFT_CLUSTER_AUTH_TOKEN", "RINGRIFT_ADMIN_TOKEN")
 
 
 def main() -> int:
-    """The command line; returns the exit code."""
+    """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=Path, default=CHECKOUT / "config" / "distributed_hosts.yaml", metavar="FILE")
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="only this machine (repeatable)")
@@ -36,25 +36,27 @@ def main() -> int:
     options = parser.parse_args()
     if options.group < 1:
         parser.error("a group has at least one machine")
+
     try:
-        found = read_hosts(options.hosts)
+        inventory = read_hosts(options.hosts)
     except ConfigError as error:
         parser.exit(2, f"{error}\n")
-    for warning in found.migration.warnings:
+    for warning in inventory.migration.warnings:
         print(f"note: {warning}", file=sys.stderr)
-    for name, status in found.skipped.items():
+    for name, status in inventory.skipped.items():
         print(f"note: skipping {name} ({status})", file=sys.stderr)
-    hosts = {host.name: host for host in found.hosts if not options.only or host.name in options.only}
+    hosts = {host.name: host for host in inventory.hosts if not options.only or host.name in options.only}
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")
+
     secrets = {name: value for name in TOKENS if (value := read_secret(name, copy_environment())) is not None}
     release = ReleaseArchive.from_checkout(CHECKOUT, options.programs)
     machines = [SshRolloutTarget(host, release, secrets) for host in hosts.values()]
     if options.back:
-        done = roll_back_all(machines, print)
+        rollout = roll_back_all(machines, print)
     else:
-        done = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
-    return 0 if asyncio.run(done) else 1
+        rollout = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
+    return 0 if asyncio.run(rollout) else 1
 
 
 if __name__ == "__main__":

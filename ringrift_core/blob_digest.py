@@ -32,20 +32,20 @@ def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRe
 
     `BlobRef.chunks` is valid only with the default chunk size. StorageError when the file cannot be read.
     """
-    whole = hashlib.sha256()
-    of_chunks = hashlib.sha256()
+    file_hash = hashlib.sha256()
+    chunks_hash = hashlib.sha256()
     size = 0
     chunks = []
     try:
         with path.open("rb") as file:
             while chunk := file.read(chunk_bytes):
                 digest = hashlib.sha256(chunk)
-                whole.update(chunk)
-                of_chunks.update(digest.digest())
+                file_hash.update(chunk)
+                chunks_hash.update(digest.digest())
                 size += len(chunk)
                 chunks.append(digest.hexdigest())
     except (FileNotFoundError, IsADirectoryError) as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
-    return BlobRef(whole.hexdigest(), size, of_chunks.hexdigest()), tuple(chunks)
+    return BlobRef(file_hash.hexdigest(), size, chunks_hash.hexdigest()), tuple(chunks)

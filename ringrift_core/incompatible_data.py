@@ -14,8 +14,8 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 
-START_BYTES = 1 << 20  # holds the schema of a database, or the keys of a checkpoint
-FILES_MAX = 200  # examined in a folder
+START_BYTES = 1 << 20  # enough to hold the schema of a database, or the keys of a checkpoint
+FILES_MAX = 200  # files examined per folder
 SUFFIXES = (".db", ".db.gz", ".jsonl", ".jsonl.gz", ".npz")
 NEW_GAMES = "create new games with `ringrift selfplay`"
 DATABASE = "a SQLite game database"
@@ -32,12 +32,12 @@ NET_KEYS = re.compile(rb"board_type|architecture_version|accumulator\.weight")  
 
 
 def format_rejection_message(path: Path, kind: str) -> str:
-    """The message for a file of one of the kinds above."""
+    """Explain that a file of the original service cannot be used. `kind` is a key of ADVICE."""
     return f"{path}: this is {kind} of the original AI service, which RingRift cannot use; {ADVICE[kind]}"
 
 
 def reject_original_data(paths: Iterable[Path]) -> None:
-    """StorageError if one of these files, or a file in one of these folders, is from the original service."""
+    """Raise StorageError if one of these files, or a file in one of these folders, is from the original service."""
     for path in paths:
         files = (file for file in path.glob("*") if file.name.endswith(SUFFIXES)) if path.is_dir() else [path]
         for file in sorted(islice(files, FILES_MAX)):
@@ -51,7 +51,10 @@ def identify_original_data(path: Path) -> str | None:
         if not path.is_file():  # reading a pipe would consume it
             return None
         with path.open("rb") as file:
-            start = (gzip.GzipFile(fileobj=file) if file.peek(2).startswith(b"\x1f\x8b") else file).read(START_BYTES)
+            is_gzip = file.peek(2).startswith(b"\x1f\x8b")
+            stream = gzip.GzipFile(fileobj=file) if is_gzip else file
+            start = stream.read(START_BYTES)
+
         if start.startswith(b"SQLite format 3\0"):
             return DATABASE if b"game_moves" in start or _has_schema_in_wal(path) else None
         if start.startswith(b"{"):
@@ -78,6 +81,9 @@ def is_original_checkpoint(content: bytes) -> bool:
 
 
 def _has_schema_in_wal(path: Path) -> bool:
-    """Until its first checkpoint, a database has its tables only in the write-ahead log. OSError without one."""
+    """Whether a database's write-ahead log mentions the table of moves. Raises OSError if there is no log.
+
+    Until its first checkpoint, a database has its tables only there.
+    """
     with Path(f"{path}-wal").open("rb") as file:
         return b"game_moves" in file.read(START_BYTES)

@@ -72,7 +72,7 @@ SEARCH = ("mark_winning_decisions", "solve_turns", "collect_leaves", "feed_leave
 """About half of the remaining work; the second process compiles these entries, and the first one all others."""
 GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
 NICE_LOWEST = 19  # niceness: the lowest priority
-POLL_S = 0.5  # between two checks of a waiting process
+POLL_S = 0.5  # polling interval of a process that waits for the compiler
 FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
 LOCK = "compiling"
 READY = "ready"  # folder with an empty file for each entry that is compiled
@@ -108,16 +108,16 @@ def can_cache() -> bool:
 
 def cache_location_warning() -> str:
     """A message for the user when kernels are not kept in the usual folder, or not at all; else empty."""
-    used = cache_folders()[0].parents[1]
-    usual = cache_dir() / "kernels"
+    actual_folder = cache_folders()[0].parents[1]
+    default_folder = cache_dir() / "kernels"
     if not jit.COMPILED:
         return ""
     if not can_cache():
-        reason = f"{usual} is full or not writable, so every process has to recompile them"
-    elif used != usual:
-        reason = f"cached in {used}, because {usual} is full or not writable"
-    elif usual.parent.name == FALLBACK_CACHE:
-        reason = f"cached in {used}, because this user has no home folder"
+        reason = f"{default_folder} is full or not writable, so every process has to recompile them"
+    elif actual_folder != default_folder:
+        reason = f"cached in {actual_folder}, because {default_folder} is full or not writable"
+    elif default_folder.parent.name == FALLBACK_CACHE:
+        reason = f"cached in {actual_folder}, because this user has no home folder"
     else:
         return ""
     return f"kernels: {reason}; set RINGRIFT_CACHE_DIR to choose another folder"
@@ -132,6 +132,8 @@ def entries_per_process(part: KernelSet) -> Sequence[Sequence[str]]:
     """The entries of a kernel set, one group for each process, in the order in which they are needed."""
     if part is not KernelSet.ALL:
         return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
+
+    # Each entry goes to the first process that lists it. The last pair of groups catches all remaining entries.
     owners: dict[str, int] = {}
     for groups in (FIRST_GAMES, REPLAY, ((), SEARCH), (tuple(jit.ENTRIES), ())):
         for process, names in enumerate(groups):
@@ -208,8 +210,10 @@ def try_compile_lock(stack: ExitStack) -> bool:
     """Lock the cache folder, or the fallback cache if that disk has no locks; False if another process has the lock."""
     for get_folder in (lambda: cache_folders()[0].parents[1], fallback_cache_dir):
         try:
-            if (folder := get_folder()) is not None:
-                fcntl.flock(stack.enter_context((folder / LOCK).open("a")), fcntl.LOCK_EX | fcntl.LOCK_NB)
+            folder = get_folder()
+            if folder is not None:
+                lock_file = stack.enter_context((folder / LOCK).open("a"))
+                fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 return True
         except BlockingIOError:
             return False
@@ -233,7 +237,10 @@ def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -
 def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_stop: ShouldStop) -> bool:
     """Compile each group in its own process; True when the disk keeps them all. InvariantError when one fails."""
     command = [sys.executable, "-P", "-m", __spec__.name]
-    count, reader, writer = sum(len(group) for group in groups), *os.pipe()
+    count = sum(len(group) for group in groups)
+
+    # The workers share one pipe and print a line per entry. It ends when the last of them exits.
+    reader, writer = os.pipe()
     with ExitStack() as stack:
         lines = stack.enter_context(os.fdopen(reader))
         with os.fdopen(writer) as shared:
@@ -244,7 +251,8 @@ def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_s
             if not line.endswith(f"{CACHE_HIT_TEXT}\n"):
                 write(f"kernels: {done} of {count}, {line.rstrip()}")
             mark_finished_sets()
-            should_stop()
+            should_stop()  # called only for its side effects: compiling is never interrupted
+
     for worker in workers:
         if worker.returncode not in {0, EXIT_NOT_CACHED}:
             raise InvariantError(f"a compiling process ended with exit code {worker.returncode}; see above")
@@ -278,8 +286,8 @@ def mark_entry_compiled(name: str) -> None:
 
 def prune_old_cache_folders(parent: Path) -> None:
     """Remove all compiled versions but the FOLDERS_KEPT newest ones."""
-    ours = [path for path in parent.iterdir() if path.is_dir() and re.fullmatch("[0-9a-f]{16}", path.name)]
-    folders = sorted(ours, key=lambda path: path.stat().st_mtime)
+    version_folders = [path for path in parent.iterdir() if path.is_dir() and re.fullmatch("[0-9a-f]{16}", path.name)]
+    folders = sorted(version_folders, key=lambda path: path.stat().st_mtime)
     for folder in folders[:-FOLDERS_KEPT]:
         shutil.rmtree(folder, ignore_errors=True)
 
@@ -297,6 +305,7 @@ def compile_entries(names: Sequence[str]) -> bool:
         was_cached = bool(entry.compiled.stats.cache_hits)
         print_progress(f"{name} {CACHE_HIT_TEXT if was_cached else f'in {time.perf_counter() - started:.1f} s'}")
         problems.add(problem)
+
     for problem in problems - {""}:
         text = f"kernels: not cached, so every process has to recompile them: {problem}"
         print(text, file=sys.stderr, flush=True)  # noqa: T201 - standard output has a line for each entry

@@ -61,7 +61,7 @@ class ExistingModuleLoader(SourceFileLoader):
     """Loads a module that is still in its place, and adds its former names."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """The module before its code runs."""
+        """Create the empty module, with a `__getattr__` that resolves its former names."""
         module = ModuleType(spec.name)
         vars(module)["__getattr__"] = partial(resolve_name, spec.name)
         return module

@@ -72,11 +72,11 @@ class SqliteDatabase:
         """Open a consistent view, empty if the file does not exist yet; StorageError when it is damaged."""
         with self._translate_errors():
             if exists(self.path):
-                opened = self._open()
+                database = self._open()
             else:
-                opened = connect(":memory:")
-                opened.executescript(self._format.schema_sql)
-            with closing(opened) as connection:
+                database = connect(":memory:")
+                database.executescript(self._format.schema_sql)
+            with closing(database) as connection:
                 connection.execute("BEGIN")
                 yield connection
 
@@ -150,7 +150,7 @@ def translate_sqlite_errors(path: Path, name: str, damaged: str) -> Iterator[Non
         yield
     except sqlite3.OperationalError as error:
         code = getattr(error, "sqlite_errorname", None) or ""
-        advice = next((text for known, text in ADVICE.items() if code.startswith(known)), damaged)
+        advice = next((text for prefix, text in ADVICE.items() if code.startswith(prefix)), damaged)
         raise StorageError(f"{path}: {error}; {advice}") from error
     except sqlite3.DatabaseError as error:
         raise StorageError(f"{path}: damaged, or not a valid {name} ({error}); {damaged}") from error

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 
-COPY_BYTES = 1 << 20  # read and written at a time
+COPY_BYTES = 1 << 20  # buffer size for copies
 # A large file is flushed in pieces of this size: writers that flush a few bytes, as the consensus log does before each
 # response, then wait for one piece, not for the whole file.
 FLUSHED_BYTES = 1 << 22
@@ -93,7 +93,7 @@ def write_atomic(path: Path, content: bytes) -> None:
 
 
 def move_atomic(source: Path, path: Path) -> None:
-    """Move a finished file to its final name atomically, safe against a power cut; both paths on one file system."""
+    """Move a finished file to its final name on the same file system, atomically and durably."""
     try:
         with source.open("rb") as file:
             fsync_file(file.fileno())
@@ -161,7 +161,10 @@ def exists(path: Path) -> bool:
 
 
 def list_folder(folder: Path) -> list[Path]:
-    """The entries of a folder, sorted; none if it does not exist. UnreadableError where `Path.glob` hides the error."""
+    """Return the sorted entries of a folder, or an empty list if it does not exist.
+
+    Unlike `Path.glob`, this raises UnreadableError if the folder cannot be listed.
+    """
     try:
         return [folder / name for name in sorted(os.listdir(folder))]
     except FileNotFoundError:
@@ -174,7 +177,10 @@ def list_folder(folder: Path) -> list[Path]:
 
 
 def walk_files(folder: Path) -> list[Path]:
-    """The files in a folder and below it, sorted; UnreadableError where `Path.rglob` hides the error."""
+    """Return the sorted files in a folder and below it.
+
+    Unlike `Path.rglob`, this raises UnreadableError if a folder cannot be listed.
+    """
 
     def raise_unless_missing(error: OSError) -> None:
         if not isinstance(error, FileNotFoundError | NotADirectoryError):

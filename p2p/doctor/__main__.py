@@ -13,13 +13,17 @@ from p2p.doctor.facts import DataFolderFacts, LibraryFacts
 from ringrift_core.config.version import full_version
 
 FAULTS_MAX = 20
-TORCH_FAILURES = (ImportError, OSError, RuntimeError, AttributeError, ValueError)  # of a broken installation
+TORCH_FAILURES = (ImportError, OSError, RuntimeError, AttributeError, ValueError)  # what a broken installation raises
 
 
 def main() -> int:
     """Print the facts as one JSON object."""
-    what, *rest = sys.argv[1:]
-    facts = probe_libraries() if what == "learner" else probe_data_folder(Path(rest[0]), held=rest[1] == "held")
+    subject, *arguments = sys.argv[1:]
+    facts: LibraryFacts | DataFolderFacts
+    if subject == "learner":
+        facts = probe_libraries()
+    else:
+        facts = probe_data_folder(Path(arguments[0]), held=arguments[1] == "held")
     print(facts.model_dump_json())  # noqa: T201 - what the parent reads
     return 0
 
@@ -61,7 +65,10 @@ def probe_numba_kernels() -> dict[str, object]:
 
 
 def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
-    """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
+    """Examine a data folder without changing it.
+
+    If `held` is true, another process is using the folder, so its log is not read.
+    """
     from managers.deciders.audit import implausible_records as checks  # noqa: PLC0415
     from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
     from p2p.membership.repair.stored_state import read_stopped_node_state  # noqa: PLC0415
@@ -73,12 +80,15 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     if facts.used and not held:
         try:
             state, records, damaged = read_stopped_node_state(paths)
-            champions = {game: it.champion for game, it in state.learners.items() if it.champion is not None}
+            champions = {
+                game: learner.champion for game, learner in state.learners.items() if learner.champion is not None
+            }
             out_of_bounds = {**checks.find_implausible_outcomes(state), **checks.find_implausible_records(state)}
             facts = facts.model_copy(update={"records": records, "damaged": damaged, "untrue": out_of_bounds})
             facts = facts.model_copy(update={"schema_version": state.schema_version if state.seq else None})
         except (StorageError, OSError) as error:
             facts = facts.model_copy(update={"log_trouble": str(error)})
+
     if not paths.models.exists():
         return facts
     try:
@@ -86,6 +96,7 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     except (StorageError, OSError) as error:
         advice = "repair the file or move it aside; the node will rebuild its index from the nets"
         return facts.model_copy(update={"faults": (fail("models", str(error), advice),)})
+
     not_installed = [
         f"{game}: the champion is {sha256[:10]}, but {installed.get(game, 'none')[:10]} is installed"
         for game, sha256 in champions.items()
@@ -95,9 +106,9 @@ def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
 
 
 def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, ...], dict[str, str]]:
-    """Check every net of a registry; returns the faults, and the digests of the installed nets by game.
+    """Check every net of a registry. Return the faults, and the digests of the installed nets by game.
 
-    `held`: a node uses the registry, so faults that it may be about to repair are left out.
+    If `held` is true, a node is using the registry, so faults that it may be about to repair are left out.
     """
     from ringrift_core.game.config_key import CONFIG_KEYS  # noqa: PLC0415
     from ringrift_core.registry.model_registry import ModelRegistry  # noqa: PLC0415
@@ -106,11 +117,12 @@ def verify_model_registry(path: Path, *, held: bool) -> tuple[tuple[Condition, .
     critical = {Fault.MISSING_BLOB, Fault.DAMAGED_BLOB, Fault.UNEXPECTED_CANONICAL, Fault.DAMAGED_INDEX}
     transient = {Fault.LEFTOVER, Fault.UNFINISHED_INSTALL, Fault.UNKNOWN_BLOB, Fault.MISSING_CANONICAL}
     registry = ModelRegistry(path)
-    faults = [
-        (fail if it.fault in critical else warn)("models", f"{it.path}: {it.fault.value}", it.message)
-        for it in registry.check()
-        if not (held and it.fault in transient)
-    ]
+    faults = []
+    for finding in registry.check():
+        if held and finding.fault in transient:
+            continue
+        report = fail if finding.fault in critical else warn
+        faults.append(report("models", f"{finding.path}: {finding.fault.value}", finding.message))
     installed = {str(key): version.sha256 for key in CONFIG_KEYS if (version := registry.production(key)) is not None}
     return tuple(faults[:FAULTS_MAX]), installed
 

@@ -11,12 +11,12 @@ def ok(check: str, text: str) -> Condition:
 
 
 def warn(check: str, text: str, advice: str = "") -> Condition:
-    """A node works, but a person should look at it."""
+    """Build the result for a problem that needs attention but does not stop a node."""
     return _build_result(check, Severity.WARNING, text, advice)
 
 
 def fail(check: str, text: str, advice: str = "") -> Condition:
-    """A node does not work like this, or not safely."""
+    """Build the result for a problem that keeps a node from working, or from working safely."""
     return _build_result(check, Severity.CRITICAL, text, advice)
 
 

@@ -32,26 +32,27 @@ def collect_facts(
 ) -> DoctorFacts:
     """Collect the facts about this machine, a node with these settings, and other nodes.
 
-    `peers` are the addresses of other nodes; None: those in the settings. If a node is running in the folder, its own
-    settings are used.
+    `peers` holds the addresses of other nodes; if it is None, those in the settings are probed. If a node is running in
+    the folder, its own settings are used.
     """
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
     locks = paths.lock_folder, paths.log  # only a single node locks the log
     held = any(map(node_probes.is_folder_locked, locks))
-    running, apart_s = node_probes.probe_running_node(folder) if held else (None, None)
-    works = running is not None and running.pid is not None and not running.trouble
-    if running is not None and running.pid is not None and works:
+    running, ahead_of_node_s = node_probes.probe_running_node(folder) if held else (None, None)
+    is_responding = running is not None and running.pid is not None and not running.trouble
+    if running is not None and running.pid is not None and is_responding:
         try:
             settings = node_probes.adopt_running_node_settings(settings, folder, running.pid)
         except RingriftError as error:
             if not running.waits:  # a node that is still joining does not serve its settings
                 sources = sources.model_copy(update={"running_error": str(error)})
-    listening = node_probes.probe_host_and_tls(settings).model_copy(update={"now": works})
+
+    listening = node_probes.probe_host_and_tls(settings).model_copy(update={"now": is_responding})
     folder_facts = machine_probe.probe_folder(folder, held=held)
     return DoctorFacts(
         settings=sources,
-        clock=ClockFacts(synchronised=machine_probe.is_clock_synchronised(), ahead_of_node_s=apart_s),
+        clock=ClockFacts(synchronised=machine_probe.is_clock_synchronised(), ahead_of_node_s=ahead_of_node_s),
         disk=machine_probe.probe_disk(folder, settings.node.disk_floor_gb),
         cores=CpuCoreFacts(usable=usable_cores(), chosen=settings.node.cores),
         memory=machine_probe.probe_memory(explain_low_memory(settings)),
@@ -75,8 +76,11 @@ def collect_facts(
 
 
 def _client_tls_context(settings: Settings, listening: ListenHostAndTlsFacts) -> ssl.SSLContext | None:
-    """The context that verifies the peers' certificates; check_tls reports a certificate file that cannot be used."""
-    return create_client_context(None if listening.tls_trouble else settings.node.tls_cert) if listening.tls else None
+    """Create the context that verifies the peers' certificates, or return None for plain HTTP."""
+    if not listening.tls:
+        return None
+    certificate = None if listening.tls_trouble else settings.node.tls_cert  # check_tls reports an unusable file
+    return create_client_context(certificate)
 
 
 def _load_cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | None:

@@ -21,13 +21,13 @@ class SettingsFacts(FactModel):
 
     trouble: str = ""  # why they cannot be read
     remarks: tuple[str, ...] = ()  # warnings, such as settings that are ignored
-    running_error: str = ""  # why those of the running node are unknown
+    running_error: str = ""  # why the running node's settings are unknown
 
 
 class ClockFacts(FactModel):
     """The clock of this machine."""
 
-    synchronised: bool | None = None  # with a time server, according to the kernel
+    synchronised: bool | None = None  # whether the kernel reports that it follows a time server
     ahead_of_node_s: float | None = None  # how far it is ahead of the running node's clock
 
 
@@ -37,7 +37,7 @@ class DiskFacts(FactModel):
     folder: str
     exists: bool
     free_bytes: int
-    floor_bytes: int  # below which no job is started
+    floor_bytes: int  # no job is started with less free space
     inodes: int = 0  # 0: the file system does not count them
     inodes_free: int = 0
     write_trouble: str = ""  # why nothing can be written there
@@ -47,8 +47,8 @@ class DiskFacts(FactModel):
 class CpuCoreFacts(FactModel):
     """The cores for jobs."""
 
-    usable: int  # by this process
-    chosen: int | None = None  # by `node.cores`
+    usable: int  # cores that this process may use
+    chosen: int | None = None  # the value of `node.cores`
 
 
 class MemoryFacts(FactModel):
@@ -56,7 +56,7 @@ class MemoryFacts(FactModel):
 
     total_bytes: int
     free_bytes: int
-    limited: bool = False  # by a container
+    limited: bool = False  # whether a container sets the limit
     refusal: str = ""  # why `safety.min_memory_gb` does not let a node compute here
 
 
@@ -75,8 +75,8 @@ class LibraryFacts(FactModel):
     torch: str | None = None
     torch_trouble: str = ""
     cuda: bool = False  # whether torch can use a GPU
-    cuda_version: str | None = None  # that torch was built with
-    unsupported_gpus: tuple[str, ...] = ()  # for which this build of torch has no code
+    cuda_version: str | None = None  # the CUDA version that torch was built with
+    unsupported_gpus: tuple[str, ...] = ()  # GPUs for which this build of torch has no code
     numba: str | None = None
     numba_trouble: str = ""
     rules_digest: str = ""
@@ -126,7 +126,7 @@ class ListenHostAndTlsFacts(FactModel):
     tls: bool = False
     tls_trouble: str = ""  # why certificate and key cannot be used
     valid_until: float | None = None  # when the first certificate of the chain expires
-    conditions: tuple[Condition, ...] = ()  # of certificates that are expiring or not valid
+    conditions: tuple[Condition, ...] = ()  # warnings about expiring or invalid certificates
 
 
 class RunningNodeFacts(FactModel):
@@ -141,7 +141,7 @@ class RunningNodeFacts(FactModel):
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_conditions: tuple[str, ...] = ()
     upgrade: str = ""  # the next step of an upgrade that is not finalized
-    settings_conflicts: dict[str, str] = {}  # what to do, by description
+    settings_conflicts: dict[str, str] = {}  # maps the description of each conflict to its remedy
     trouble: str = ""  # why it is not responding
 
 
@@ -150,8 +150,8 @@ class DataFolderFacts(FactModel):
 
     used: bool  # whether a node has run there
     held: bool = False  # whether a process uses it now
-    records: int | None = None  # in the log; None if it was not read
-    schema_version: int | None = None  # of the stored state; None if there is none or it was not read
+    records: int | None = None  # length of the log; None if it was not read
+    schema_version: int | None = None  # None if there is no stored state or it was not read
     log_trouble: str = ""  # why the log cannot be read
     damaged: tuple[str, ...] = ()  # damaged snapshots
     untrue: dict[str, str] = {}  # out-of-bounds values that members have written, by member
@@ -170,9 +170,9 @@ class PeerFacts(FactModel):
     ahead_s: float | None = None  # how far its clock is ahead of ours, to a second
     trouble: str = ""
     cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
-    loss: MtuBlackHole | None = None  # of large packets on the path to it
+    loss: MtuBlackHole | None = None  # set if the path to the peer drops large packets
     settings_conflict: str = ""  # explicit values of a new node here that differ from those in force there
-    timed_out: bool = False  # the requests for its cluster and settings
+    timed_out: bool = False  # whether the requests for its cluster and settings timed out
 
 
 class DoctorFacts(FactModel):

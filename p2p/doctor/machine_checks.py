@@ -37,7 +37,8 @@ def check_clock(facts: probed.ClockFacts) -> Condition:
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
         text = f"this machine's clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the node's"
         advice = "the clock was changed manually: synchronize it with a time server (chrony, systemd-timesyncd)"
-        return (fail if abs(ahead) >= CLOCK_FAIL_S else warn)("clock", text, advice)
+        report = fail if abs(ahead) >= CLOCK_FAIL_S else warn
+        return report("clock", text, advice)
     if facts.synchronised is None:
         return ok("clock", "cannot check clock synchronization on this machine")
     if not facts.synchronised:
@@ -55,16 +56,17 @@ def check_disk(facts: probed.DiskFacts) -> Condition:
     text = f"{facts.folder}: {free / GB:.1f} GB free"
     if free < floor:
         return fail("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space")
-    share = facts.inodes_free / facts.inodes if facts.inodes else 1.0
-    if share < INODES_FAIL:
+    free_inode_share = facts.inodes_free / facts.inodes if facts.inodes else 1.0
+    if free_inode_share < INODES_FAIL:
         advice = "the disk is out of inodes, so no new files can be created: delete some small files"
         return fail("disk", f"{text}, but only {facts.inodes_free} inodes", advice)
+
     if facts.sync_ms is not None and facts.sync_ms > SYNC_WARN_MS:
         text = f"{text}; a disk sync takes {facts.sync_ms:.0f} ms"
         return warn("disk", text, "use a local disk: every state change waits for a disk sync")
     if free < 2 * floor:
         return warn("disk", f"{text}, but jobs need at least {floor / GB:g}", "free some space soon")
-    if share < INODES_WARN:
+    if free_inode_share < INODES_WARN:
         return warn("disk", f"{text}, but only {facts.inodes_free} inodes", "remove small files soon")
     if not facts.exists:
         return ok("disk", f"{text}; the folder will be created")
@@ -86,10 +88,10 @@ def check_memory(facts: probed.MemoryFacts) -> Condition:
         text = f"{text} in this container"
     if facts.refusal:
         return fail("memory", facts.refusal, "use the local profile, or another machine")
-    share = facts.free_bytes / facts.total_bytes if facts.total_bytes else 0.0
-    if share < MEMORY_FAIL:
+    free_share = facts.free_bytes / facts.total_bytes if facts.total_bytes else 0.0
+    if free_share < MEMORY_FAIL:
         return fail("memory", text, "close other programs: there is not enough free memory to start jobs")
-    if share < MEMORY_WARN:
+    if free_share < MEMORY_WARN:
         return warn("memory", text, "close other programs, or use fewer cores (node.cores)")
     return ok("memory", text)
 
@@ -180,11 +182,11 @@ def _check_torch_build(devices: str, learner: probed.LibraryFacts) -> Condition:
 
 
 def report_cluster_gpu_use(facts: probed.RunningNodeFacts | None) -> list[Condition]:
-    """The use of the GPUs that the running node knows, a line per node, and problems with it."""
+    """Return one result on GPU use per node that the running node knows, followed by any warnings."""
     if facts is None:
         return []
-    found = [ok(f"gpus of {node}", "; ".join(devices)) for node, devices in facts.gpus.items()]
-    return [*found, *(warn("gpu use", text) for text in facts.gpu_conditions)]
+    results = [ok(f"gpus of {node}", "; ".join(devices)) for node, devices in facts.gpus.items()]
+    return [*results, *(warn("gpu use", text) for text in facts.gpu_conditions)]
 
 
 def check_slurm(problem: str | None) -> list[Condition]:

@@ -33,10 +33,10 @@ from ringrift_core.system.cgroups import FS_ROOT
 from ringrift_core.system.resources import usable_memory
 
 GB = 1e9
-CHILD_S = 120.0  # to load libraries and to read every net
+CHILD_S = 120.0  # time limit for loading the libraries or reading every net
 DRIVER_S = 15.0  # the first response of a driver takes seconds
 SYNC_BYTES = 4096
-TIMEX_WORDS = 64  # of 8 bytes; the kernel's struct timex is smaller
+TIMEX_WORDS = 64  # buffer size in 8-byte words; the kernel's struct timex is smaller
 TIME_ERROR = 5  # result of adjtimex if the clock is not synchronised
 TAIL_CHARS = 300
 F = TypeVar("F", bound=FactModel)
@@ -44,9 +44,9 @@ F = TypeVar("F", bound=FactModel)
 
 def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_counter) -> DiskFacts:
     """Examine the disk of a folder, or of its nearest existing parent; tests a small write if the folder exists."""
-    existing = next(it for it in (folder, *folder.parents) if it.exists())
+    existing = next(path for path in (folder, *folder.parents) if path.exists())
     usage = shutil.disk_usage(existing)
-    counted = os.statvfs(existing)
+    file_system = os.statvfs(existing)
     problem = ""
     sync_ms = None
     if existing == folder:
@@ -59,13 +59,14 @@ def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
         problem = f"{existing} is not a folder"
     elif not os.access(existing, os.W_OK | os.X_OK):
         problem = f"{folder}: cannot be created, because {existing} is not writable by this user"
+
     return DiskFacts(
         folder=str(folder),
         exists=existing == folder,
         free_bytes=usage.free,
         floor_bytes=int(floor_gb * GB),
-        inodes=counted.f_files,
-        inodes_free=counted.f_favail,
+        inodes=file_system.f_files,
+        inodes_free=file_system.f_favail,
         write_trouble=problem or explain_no_private_files(existing),
         sync_ms=sync_ms,
     )
@@ -89,7 +90,10 @@ def measure_fsync_ms(folder: Path, clock: Callable[[], float]) -> float:
 
 
 def probe_memory(refusal: str | None, root: Path = FS_ROOT) -> MemoryFacts:
-    """The memory of the machine, or of the container if that has less; `refusal`: why it is too little for a node."""
+    """Measure the memory of the machine, or of the container if that has less.
+
+    `refusal` says why the memory is too little for a node, if it is.
+    """
     memory = usable_memory(root)
     return MemoryFacts(
         total_bytes=memory.total_bytes, free_bytes=memory.free_bytes, limited=memory.limited, refusal=refusal or ""
@@ -114,12 +118,12 @@ def is_clock_synchronised() -> bool | None:
 
 
 def probe_gpus(folder: Path, command: str = "nvidia-smi", probe: GpuProbe | None = None) -> GpuFacts:
-    """Query the GPUs of the NVIDIA driver, if there is one; `folder` is that of the node, which knows earlier ones."""
+    """Query the NVIDIA driver for its GPUs, and compare them with those that the node in `folder` has seen."""
     probe = probe or create_gpu_probe()
-    seen = probe.look()
-    before = read_gpu_inventory(NodeFolder(folder).known_gpus)
-    gone = update_known_gpus(before.gpus, seen.devices, 0.0) if before.visible == probe.visible else ()
-    cause = seen.trouble or describe_missing_gpus([it for it in gone if it.missing_since is not None])
+    snapshot = probe.look()
+    inventory = read_gpu_inventory(NodeFolder(folder).known_gpus)
+    known_gpus = update_known_gpus(inventory.gpus, snapshot.devices, 0.0) if inventory.visible == probe.visible else ()
+    cause = snapshot.trouble or describe_missing_gpus([gpu for gpu in known_gpus if gpu.missing_since is not None])
     return _query_nvidia_smi(command).model_copy(update={"cause": cause})
 
 
@@ -129,14 +133,14 @@ def _query_nvidia_smi(command: str) -> GpuFacts:
         return GpuFacts()
     query = [path, "--query-gpu=name,memory.total,driver_version", "--format=csv,noheader"]
     try:
-        done = run_child(query, DRIVER_S)
+        process = run_child(query, DRIVER_S)
     except TimeoutError:
         return GpuFacts(driver=True, trouble=f"nvidia-smi has not responded within {DRIVER_S:g} s", timed_out=True)
     except OSError as error:
         return GpuFacts(driver=True, trouble=str(error))
-    lines = [line.strip() for line in done.stdout.splitlines() if line.strip()]
-    if done.returncode != 0:
-        return GpuFacts(driver=True, trouble=(lines or done.stderr.splitlines() or ["no output"])[-1][:TAIL_CHARS])
+    lines = [line.strip() for line in process.stdout.splitlines() if line.strip()]
+    if process.returncode != 0:
+        return GpuFacts(driver=True, trouble=(lines or process.stderr.splitlines() or ["no output"])[-1][:TAIL_CHARS])
     return GpuFacts(driver=True, devices=tuple(lines))
 
 
@@ -147,7 +151,7 @@ def probe_libraries() -> LibraryFacts:
 
 
 def probe_folder(folder: Path, *, held: bool) -> DataFolderFacts:
-    """Examine a data folder, in a child process; `held`: a process uses the folder."""
+    """Examine a data folder in a child process. `held` says whether another process is using the folder."""
     blank = DataFolderFacts(used=False, held=held)
     arguments = ["folder", str(folder), "held" if held else "free"]
     return _probe_in_subprocess(blank, arguments) if folder.exists() else blank
@@ -157,13 +161,13 @@ def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:
     """Run `python -m p2p.doctor` and return the facts that it prints; if it fails, `blank` with the reason."""
     command = [sys.executable, "-P", "-m", "p2p.doctor", *arguments]
     try:
-        done = run_child(command, CHILD_S)
+        process = run_child(command, CHILD_S)
     except TimeoutError:
         return blank.model_copy(update={"trouble": f"timed out after {CHILD_S:g} s", "timed_out": True})
     except OSError as error:
         return blank.model_copy(update={"trouble": f"did not start: {error.strerror}"})
     try:
-        return type(blank).model_validate_json(done.stdout)
+        return type(blank).model_validate_json(process.stdout)
     except ValidationError:
-        last = done.stderr.strip().splitlines()[-1:] or ["no output"]
-        return blank.model_copy(update={"trouble": f"exited with code {done.returncode}: {last[0][:TAIL_CHARS]}"})
+        last = process.stderr.strip().splitlines()[-1:] or ["no output"]
+        return blank.model_copy(update={"trouble": f"exited with code {process.returncode}: {last[0][:TAIL_CHARS]}"})

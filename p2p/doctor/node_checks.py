@@ -173,7 +173,7 @@ def check_model_files(facts: DataFolderFacts) -> Condition:
     if facts.trouble:
         return _report_unreadable_folder("models", facts)
     if facts.faults:
-        worst = next((it for it in facts.faults if it.severity is Severity.CRITICAL), facts.faults[0])
+        worst = next((fault for fault in facts.faults if fault.severity is Severity.CRITICAL), facts.faults[0])
         more = f", and {len(facts.faults) - 1} more like it" if len(facts.faults) > 1 else ""
         return worst.model_copy(update={"message": f"{worst.message}{more}"})
     if facts.not_installed:
@@ -207,7 +207,7 @@ def check_peer(facts: PeerFacts) -> Condition:
 
 def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[Condition]:
     """Check each peer, and whether all are in one cluster; `own` is the cluster of the node that runs in the folder."""
-    found = [check_peer(peer) for peer in facts]
+    results = [check_peer(peer) for peer in facts]
     clusters: dict[str, list[str]] = {own: ["this node"]} if own else {}
     for peer in facts:
         if peer.cluster:
@@ -218,5 +218,5 @@ def check_peers(facts: Sequence[PeerFacts], own: str = "") -> list[Condition]:
             "clusters are never merged: remove one cluster's nodes from the peers; if a node has adopted a "
             "cluster id but not joined yet, run `ringrift-p2p voters forget-id` on that node"
         )
-        found.append(fail("clusters", text, advice))
-    return found
+        results.append(fail("clusters", text, advice))
+    return results

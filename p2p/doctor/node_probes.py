@@ -57,7 +57,7 @@ def is_folder_locked(log: Path) -> bool:
 
 
 def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
-    """Fetch health and status of the node that runs in a folder; also returns how far our clock is ahead of its."""
+    """Return the facts about the node that runs in a folder, and the seconds by which our clock is ahead."""
     record = read_socket_record(folder)
     if record is None:
         problem = "it has not published its address; it is starting or stopping, or a command is using the folder"
@@ -70,8 +70,9 @@ def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
         return facts.model_copy(update={"trouble": "nothing is listening on its socket"}), None
     except RingriftError as error:
         return facts.model_copy(update={"trouble": str(error)}), None
-    reasons = [str(it) for name in ("reasons", "degraded") for it in _list_or_empty(health.get(name))]
-    found = facts.model_copy(
+
+    reasons = [str(reason) for name in ("reasons", "degraded") for reason in _list_or_empty(health.get(name))]
+    facts = facts.model_copy(
         update={
             "node_id": str(status.get("node_id") or status.get("node") or ""),
             "health": str(health.get("status", "")),
@@ -87,8 +88,8 @@ def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
             **extract_gpu_facts(status),
         }
     )
-    apart = status.get("clock_apart_s")
-    return found, float(apart) if isinstance(apart, int | float) else None
+    ahead_s = status.get("clock_apart_s")
+    return facts, float(ahead_s) if isinstance(ahead_s, int | float) else None
 
 
 def _describe_upgrade(folder: Path, schema_version: object) -> str:
@@ -101,15 +102,18 @@ def _describe_upgrade(folder: Path, schema_version: object) -> str:
 
 
 def extract_gpu_facts(status: Mapping[str, object]) -> Mapping[str, object]:
-    """The facts about GPUs in a status; none if another version wrote it."""
+    """Return the GPU fields of RunningNodeFacts from a status, or nothing if this version cannot parse it."""
     try:
-        known = NodeStatus.model_validate(status)
+        node_status = NodeStatus.model_validate(status)
     except ValidationError:
         return {}
-    devices = {known.node_id: known.self.gpus, **{it.node_id: it.gpu_devices for it in known.peers}}
+    devices = {
+        node_status.node_id: node_status.self.gpus,
+        **{peer.node_id: peer.gpu_devices for peer in node_status.peers},
+    }
     return {
-        "gpus": {node: tuple(map(describe_gpu, found)) for node, found in devices.items() if found},
-        "gpu_conditions": tuple(it.text for it in known.findings if it.what == "gpu"),
+        "gpus": {node: tuple(map(describe_gpu, gpus)) for node, gpus in devices.items() if gpus},
+        "gpu_conditions": tuple(finding.text for finding in node_status.findings if finding.what == "gpu"),
     }
 
 
@@ -125,24 +129,24 @@ def adopt_running_node_settings(settings: Settings, folder: Path, pid: int) -> S
             return settings
         values = {name: tuple(value) if isinstance(value, list) else value for name, value in section.items()}
         node = NodeSettings.model_validate(values)
-        home = Path(psutil.Process(pid).cwd())
+        working_dir = Path(psutil.Process(pid).cwd())
     except (ValidationError, psutil.Error, OSError):
         return settings
-    named = {name: home / path for name in FILES if (path := getattr(node, name)) is not None}
-    return settings.model_copy(update={"node": node.model_copy(update=named)})
+    absolute_paths = {name: working_dir / path for name in FILES if (path := getattr(node, name)) is not None}
+    return settings.model_copy(update={"node": node.model_copy(update=absolute_paths)})
 
 
 def probe_ports(settings: Settings, pid: int | None) -> tuple[PortFacts, ...]:
     """Test the ports that a node is set to use; `pid` is the running node, whose ports count as its own."""
     node = settings.node
-    wanted = {"port": node.port, "metrics_port": node.metrics_port, "health_port": node.health_port}
-    found = []
-    for name, port in wanted.items():
+    ports = {"port": node.port, "metrics_port": node.metrics_port, "health_port": node.health_port}
+    port_facts = []
+    for name, port in ports.items():
         if port:
             state = _probe_port_state(node.host, port)
             facts = PortFacts(setting=f"node.{name}", host=node.host, port=port, state=state)
-            found.append(_add_port_owner(facts, pid) if facts.state == "taken" else facts)
-    return tuple(found)
+            port_facts.append(_add_port_owner(facts, pid) if facts.state == "taken" else facts)
+    return tuple(port_facts)
 
 
 def _probe_port_state(host: str, port: int) -> PortState:
@@ -161,15 +165,15 @@ def _add_port_owner(facts: PortFacts, pid: int | None) -> PortFacts:
     """Add which process listens on a port, if this user may see it."""
     try:
         listeners = {
-            it.pid for it in psutil.net_connections("tcp")
-            if it.status == psutil.CONN_LISTEN and it.laddr and it.laddr.port == facts.port
+            connection.pid for connection in psutil.net_connections("tcp")
+            if connection.status == psutil.CONN_LISTEN and connection.laddr and connection.laddr.port == facts.port
         }  # fmt: skip
         if pid is not None and pid in listeners:
             return facts.model_copy(update={"state": "ours"})
-        other = next((it for it in listeners if it is not None), None)
-        if other is None:
+        owner_pid = next((listener for listener in listeners if listener is not None), None)
+        if owner_pid is None:
             return facts
-        return facts.model_copy(update={"by": f"process {other}, {psutil.Process(other).name()}"})
+        return facts.model_copy(update={"by": f"process {owner_pid}, {psutil.Process(owner_pid).name()}"})
     except (psutil.Error, OSError):
         return facts
 
@@ -221,17 +225,17 @@ def probe_host_and_tls(settings: Settings) -> ListenHostAndTlsFacts:
 
 def _parse_json_object(content: bytes) -> dict[str, object]:
     try:
-        found = json.loads(content)
+        document = json.loads(content)
     except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
+        document = None
+    if not isinstance(document, dict):
         raise RingriftError("it sent a response that this version does not understand; restart it")
-    return found
+    return document
 
 
 def _get_section(content: Mapping[str, object], name: str) -> Mapping[str, object]:
-    found = content.get(name)
-    return found if isinstance(found, dict) else {}
+    section = content.get(name)
+    return section if isinstance(section, dict) else {}
 
 
 def _list_or_empty(value: object) -> list[object]:

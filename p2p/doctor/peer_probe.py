@@ -35,13 +35,14 @@ def probe_peers(
     token: str | None = None,
     explicit: Values | None = None,
 ) -> tuple[PeerFacts, ...]:
-    """Collect facts about the nodes at some addresses; `now_s` is the clock of this machine, in unix seconds.
+    """Collect facts about the nodes at some addresses.
 
-    `tls`: for requests over https; None: plain HTTP. Nodes need the cluster `token` to say which cluster they are in,
-    except on loopback. `explicit`: cluster-wide values of a new node, to compare with the peers'.
+    `now_s` returns this machine's time in Unix seconds. Without `tls`, requests use plain HTTP. Except on loopback,
+    nodes reveal their cluster only to a caller with the cluster `token`. `explicit` holds the cluster-wide settings of
+    a new node, which are compared with those of the peers.
     """
-    several = tuple(dict.fromkeys(addresses))[:PEERS_MAX]
-    return asyncio.run(_probe_concurrently(several, now_s, tls, token, explicit))
+    unique_addresses = tuple(dict.fromkeys(addresses))[:PEERS_MAX]
+    return asyncio.run(_probe_concurrently(unique_addresses, now_s, tls, token, explicit))
 
 
 async def _probe_concurrently(
@@ -56,11 +57,15 @@ async def _probe_concurrently(
     async def probe_peer(http: HttpClient, address: str) -> PeerFacts:
         async with slots:
             facts = await probe_peer_health(http, address, now_s)
-            probe = await PathMtuProbe.from_address(address, tls) if facts.health or facts.trouble == SILENT else None
-            if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure_mtu()):
-                return facts.model_copy(update={"loss": loss})
+            if facts.health or facts.trouble == SILENT:
+                probe = await PathMtuProbe.from_address(address, tls)
+                if probe is not None and await probe.drops_large_packets():
+                    loss = await probe.measure_mtu()
+                    if loss:
+                        return facts.model_copy(update={"loss": loss})
             if not facts.health:
                 return facts
+
             try:
                 facts = facts.model_copy(update={"cluster": await fetch_cluster_id(http, address, token)})
                 conflict = await diff_settings_with_peer(http, address, token, explicit) if explicit else ""
@@ -75,17 +80,17 @@ async def _probe_concurrently(
 async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], float]) -> PeerFacts:
     """Fetch the health of one node, and compare its clock with ours."""
     facts = PeerFacts(address=address)
-    before = now_s()
+    sent_at = now_s()
     try:
         async with await http.send_streaming("GET", address, "/health", limits=LIMITS) as response:
-            middle = (before + now_s()) / 2
+            round_trip_midpoint = (sent_at + now_s()) / 2
             date = response.headers.get("Date", "")
             content = await response.content.read(RESPONSE_BYTES_MAX)
     except aiohttp.ClientConnectorCertificateError as error:
         return facts.model_copy(update={"connects": True, "trouble": describe_connect_error(error.certificate_error)})
     except aiohttp.ClientConnectorError as error:
-        tls = isinstance(error.os_error, ssl.SSLError)
-        return facts.model_copy(update={"connects": tls, "trouble": describe_connect_error(error.os_error)})
+        is_tls_error = isinstance(error.os_error, ssl.SSLError)
+        return facts.model_copy(update={"connects": is_tls_error, "trouble": describe_connect_error(error.os_error)})
     except ValueError:
         return facts.model_copy(update={"trouble": "it is not in the form HOST:PORT"})
     except TimeoutError:
@@ -95,10 +100,11 @@ async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], 
         if isinstance(error, aiohttp.ServerDisconnectedError) and http.tls is None:
             message = "it closed the connection; it may expect https"
         return facts.model_copy(update={"connects": True, "trouble": message})
+
     health = _parse_health_status(content)
     invalid = f"/health returned status {response.status}, but not a valid RingRift response"
     problem = "" if health else _parse_error_message(content) or invalid
-    ahead = _clock_offset_s(date, middle)
+    ahead = _clock_offset_s(date, round_trip_midpoint)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": problem})
 
 
@@ -133,10 +139,10 @@ async def diff_settings_with_peer(http: HttpClient, address: str, token: str | N
 
 def _parse_health_status(content: bytes) -> str:
     try:
-        found = json.loads(content)
+        document = json.loads(content)
     except (ValueError, RecursionError):
         return ""
-    status = found.get("status") if isinstance(found, dict) else None
+    status = document.get("status") if isinstance(document, dict) else None
     return status if isinstance(status, str) else ""
 
 

@@ -29,7 +29,10 @@ def probe_torch_gpu_support() -> dict[str, object]:
 
 
 def _supports_capability(architecture: str, major: int, minor: int) -> bool:
-    """Machine code (sm) runs on later GPUs of its major version, and PTX (compute) on all later GPUs."""
+    """Whether code built for an architecture runs on a GPU of this compute capability.
+
+    Machine code (sm) runs on later GPUs of its major version, and PTX (compute) on all later GPUs.
+    """
     match = ARCHITECTURE.fullmatch(architecture)
     if match is None:  # not NVIDIA's
         return True

@@ -15,10 +15,10 @@ from managers.state.printable_line import one_line
 from ringrift_core.config.environment import LOCAL_CLUSTER_NODE, SECRETS
 from ringrift_core.errors import RingriftError
 
-LOG_BYTES_MAX = 16 << 20  # of the log and its predecessor together
-PART_BYTES = 1 << 16  # read at once
-TAIL_BYTES = 2000  # of the latest output, kept to say why the process ended
-PIPE_S = 5.0  # to read the last output of a process that has ended
+LOG_BYTES_MAX = 16 << 20  # total size of the log and its rotated predecessor
+PART_BYTES = 1 << 16  # size of one read
+TAIL_BYTES = 2000  # how much of the latest output is kept, to say why the process ended
+PIPE_S = 5.0  # time to read the last output of a process that has ended
 TETHER = "p2p.local_cluster.tether"
 
 
@@ -39,7 +39,7 @@ class LoggedChildProcess:
         grace_s: float,
         kill_now: asyncio.Event,
     ) -> None:
-        """`grace_s`: time between SIGTERM and SIGKILL; setting `kill_now` ends it early."""
+        """Prepare the process. It gets `grace_s` between SIGTERM and SIGKILL, unless `kill_now` is set earlier."""
         self._command = [sys.executable, "-P", "-m", TETHER, f"{grace_s:g}", module, *arguments]
         self._log = RotatingJobLog(log, LOG_BYTES_MAX)
         self._environment = dict(environment)
@@ -77,7 +77,7 @@ class LoggedChildProcess:
     def last_output_line(self) -> str:
         """The last line that the process wrote."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
-        return one_line(next((it for it in reversed(lines) if it.strip()), ""))
+        return one_line(next((line for line in reversed(lines) if line.strip()), ""))
 
     async def _copy_output_to_log(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdout is not None
@@ -118,12 +118,12 @@ def describe_exit_code(code: int) -> str:
 
 def kill_process_tree(pid: int) -> None:
     """Kill a child of this process with all its descendants. It is suspended first, so that it starts no others."""
-    found: list[psutil.Process] = []
+    processes: list[psutil.Process] = []
     with suppress(psutil.Error):
-        first = psutil.Process(pid)
-        first.suspend()
-        found = [first, *first.children(recursive=True)]
-    for process in found:
+        root = psutil.Process(pid)
+        root.suspend()
+        processes = [root, *root.children(recursive=True)]
+    for process in processes:
         with suppress(psutil.Error):
             process.kill()
     with suppress(ProcessLookupError, PermissionError):

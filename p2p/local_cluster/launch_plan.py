@@ -12,8 +12,8 @@ from ringrift_core.config.environment import PORT_MAX, ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
 NODES_MAX = 64
-THREADS_MAX = 256  # of a training run, the limit of the setting
-PORT_STEP = 10  # between the ports of two nodes that share an address
+THREADS_MAX = 256  # the largest value that `training.bootstrap_threads` accepts
+PORT_STEP = 10  # distance between the ports of two nodes that share an address
 TOKEN_NAME = "cluster.token"  # noqa: S105 - the name of the file
 CERT_NAME = "cluster.pem"
 KEY_NAME = "cluster.key"
@@ -47,8 +47,8 @@ class NodeLaunchPlan:
     name: str
     host: str
     port: int
-    cores: int  # that its jobs may use; 0: it runs no jobs
-    cores_of_all: int  # the same for all nodes together
+    cores: int  # cores for the node's jobs; with 0 it runs none
+    cores_of_all: int  # cores for the jobs of all nodes together
     folder: Path
     peers: tuple[str, ...]  # addresses of all nodes, its own too
     token_file: Path
@@ -87,27 +87,29 @@ def plan_nodes(
 ) -> tuple[NodeLaunchPlan, ...]:
     """Plan the nodes of a cluster in the folder `node.data_dir`, which share `cores`.
 
-    `many_hosts`: all of 127.0.0.0/8 is this machine, as on Linux; then each node has its own address, and all use the
-    port `node.port`. Otherwise they have different ports from `node.port` on. ConfigError if that is 0 or too high.
+    `many_hosts` says that all of 127.0.0.0/8 is this machine, as on Linux. Then each node has its own address, and all
+    use the port `node.port`. Otherwise they have different ports from `node.port` on. Raises ConfigError if that port
+    is 0 or too high.
     """
     folder = node.data_dir.absolute()
-    addresses = [
-        (f"127.0.0.{it + 1}", node.port) if many_hosts else ("127.0.0.1", node.port + PORT_STEP * it)
-        for it in range(nodes)
-    ]
+    if many_hosts:
+        addresses = [(f"127.0.0.{number + 1}", node.port) for number in range(nodes)]
+    else:
+        addresses = [("127.0.0.1", node.port + PORT_STEP * number) for number in range(nodes)]
     if node.port < 1 or addresses[-1][1] > PORT_MAX:
         raise ConfigError(
             f"not enough valid ports from {node.port} upward for {nodes} nodes; use a --port from 1 to "
             f"{PORT_MAX - PORT_STEP * nodes}"
         )
+
     peers = tuple(f"{host}:{port}" for host, port in addresses)
-    share, more = divmod(cores, nodes)
+    cores_each, spare_cores = divmod(cores, nodes)
     return tuple(
         NodeLaunchPlan(
             name=f"node-{number + 1}",
             host=host,
             port=port,
-            cores=share + (number < more),
+            cores=cores_each + (number < spare_cores),
             cores_of_all=cores,
             folder=folder / f"node-{number + 1}",
             peers=peers,
@@ -134,28 +136,30 @@ def build_node_arguments(plan: NodeLaunchPlan, shared: SharedNodeOptions) -> lis
         "--tls-cert": None if plan.tls is None else str(plan.tls[0]),
         "--tls-key": None if plan.tls is None else str(plan.tls[1]),
     }
-    own = {
+    node_settings = {
         "node.cluster_token_file": json.dumps(str(plan.token_file)),  # JSON strings are valid YAML
         "node.advertise": "null",  # an address in node.conf belongs to the machine's own node
         "node.metrics_port": str(plan.metrics_port),
         "node.health_port": str(plan.health_port),
         **({"node.cores": str(plan.cores)} if plan.cores else {"node.disable_local_tasks": "true"}),
     }
-    threads = {"training.bootstrap_threads": str(min(plan.cores_of_all, THREADS_MAX))}  # the other nodes are idle then
-    sets = {**threads, **(shared.assignments or {}), **own}
+    # The first training run may use all cores, because the other nodes are idle then.
+    threads = {"training.bootstrap_threads": str(min(plan.cores_of_all, THREADS_MAX))}
+    assignments = {**threads, **(shared.assignments or {}), **node_settings}
     if not plan.cores:
-        sets.pop("node.cores", None)
+        assignments.pop("node.cores", None)
+
     argv = [arg for name, value in options.items() if value is not None for arg in (name, value)]
-    return argv + [arg for path, value in sets.items() for arg in ("--set", f"{path}={value}")]
+    return argv + [arg for path, value in assignments.items() for arg in ("--set", f"{path}={value}")]
 
 
 def parse_setting_overrides(texts: Sequence[str]) -> dict[str, str]:
     """Split the assignments of `--set` into values by path; ConfigError for settings that the plan sets itself."""
-    found = {}
+    values = {}
     for text in texts:
         path, _, value = text.partition("=")
-        found[path.strip()] = value
+        values[path.strip()] = value
     for path, option in PER_NODE_SETTINGS:
-        if path in found:
+        if path in values:
             raise ConfigError(f"{path} is set separately for each node; {f'use {option}' if option else 'remove it'}")
-    return found
+    return values

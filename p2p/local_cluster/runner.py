@@ -38,7 +38,7 @@ BUDGET = RestartBudget(restarts_max=10, window_s=600.0, first_s=1.0, delay_max_s
 KERNELS = "KERNELS"
 KERNELS_MODULE = "ringrift_core.kernel_cache"
 KERNELS_GRACE_S = 1.0  # the compiler can be killed without loss
-KILL_S = 10.0  # for killed processes to disappear
+KILL_S = 10.0  # time for killed processes to disappear
 POLL_TIMEOUT_S = 2 * TIMEOUT_S
 NOT_REACHED = 1  # exit code
 STATE_LABELS = {  # values of `process` in the JSON output, which programs read
@@ -53,7 +53,7 @@ STATE_LABELS = {  # values of `process` in the JSON output, which programs read
 
 
 class ClusterDisplay(Protocol):
-    """Shows people how a cluster works. No method may block, however slowly they read."""
+    """Shows a cluster's progress to the user. No method may block, however slowly the output is read."""
 
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""
@@ -73,15 +73,14 @@ class LocalClusterSpec:
     arguments: Mapping[str, list[str]]  # by node
     environment: Mapping[str, str]
     games: tuple[str, ...]
-    drain_s: float  # that a node may take to stop
+    drain_s: float  # time that a node may take to stop
     minutes: float | None = None
     until_champion: bool = False
     stays: bool = False  # once that goal is reached, the cluster continues until a signal, without a time limit
     kernels_log: Path | None = None  # log of the compiler; None: the kernels are compiled already
     trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
-    names_games: bool = (
-        True  # False: `games` is only the default, and the cluster may have others from an earlier start
-    )
+    # If False, `games` is only the default, and the cluster may have others from an earlier start.
+    names_games: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,24 +132,26 @@ class LocalCluster:
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._announce_champions()
                 await self._wait_for_any_event(stop.requested, self._all_failed)
-            view = self.build_snapshot()
+            snapshot = self.build_snapshot()
             reached = self._reached.is_set()
             if not stop.requested.is_set():
-                self._display.show_message(self._describe_stop_reason(view))
-        code = stop.exit_code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
-        if self._spec.until_champion and not reached and not stop.requested.is_set():
-            code = NOT_REACHED
+                self._display.show_message(self._describe_stop_reason(snapshot))
+
         if self._all_failed.is_set():
             code = NOT_REACHED
-        return LocalClusterResult(code, reached, time.monotonic() - self._began, view)
+        elif stop.requested.is_set():
+            code = 0 if self._spec.stays and reached else stop.exit_code
+        else:
+            code = NOT_REACHED if self._spec.until_champion and not reached else 0
+        return LocalClusterResult(code, reached, time.monotonic() - self._began, snapshot)
 
     def build_snapshot(self) -> LocalClusterSnapshot:
         """The present state of the cluster."""
         states = {} if self._supervisor is None else self._supervisor.status()
         compiling = KERNELS in states and states[KERNELS].state is ServiceState.RUNNING
         is_ready = self._spec.stays and self._reached.is_set()
-        view = LocalClusterSnapshot(
-            nodes=tuple(self._build_node_view(plan, states.get(plan.name)) for plan in self._spec.plans),
+        snapshot = LocalClusterSnapshot(
+            nodes=tuple(self._build_node_snapshot(plan, states.get(plan.name)) for plan in self._spec.plans),
             games=self._spec.games,
             uptime_s=time.monotonic() - self._began,
             goal="a rated champion on every node" if self._spec.until_champion and not is_ready else "",
@@ -158,8 +159,8 @@ class LocalCluster:
             has_started=self._has_started,
         )
         if not self._spec.names_games:
-            view = replace(view, games=view.cluster_games)
-        return replace(view, ready=self._champion_ready_text(view)) if is_ready else view
+            snapshot = replace(snapshot, games=snapshot.cluster_games)
+        return replace(snapshot, ready=self._champion_ready_text(snapshot)) if is_ready else snapshot
 
     # ---- services ----
 
@@ -197,13 +198,13 @@ class LocalCluster:
 
     async def _refresh_display(self, beat: Beat) -> None:
         async def draw() -> None:
-            view = self.build_snapshot()
-            self._has_started = not view.is_starting
-            for outcome in self._outcomes.filter_new(view.leader_status):
+            snapshot = self.build_snapshot()
+            self._has_started = not snapshot.is_starting
+            for outcome in self._outcomes.filter_new(snapshot.leader_status):
                 self._display.show_outcome(outcome)
-            self._display.show_status(view)
+            self._display.show_status(snapshot)
             if self._spec.until_champion and self._has_started:
-                self._check_goal(view)
+                self._check_goal(snapshot)
 
         await every(POLL_S, draw, timeout_s=POLL_S, beat=beat)
 
@@ -212,11 +213,11 @@ class LocalCluster:
         if code := await child.run(lambda: None):
             raise ProcessExitedError(f"compiling ended with {describe_exit_code(code)}: {child.last_output_line}")
 
-    # ---- ends ----
+    # ---- stopping ----
 
-    def _check_goal(self, view: LocalClusterSnapshot) -> None:
-        status = view.leader_status
-        if status is None or any(describe_missing_champions(view)):
+    def _check_goal(self, snapshot: LocalClusterSnapshot) -> None:
+        status = snapshot.leader_status
+        if status is None or any(describe_missing_champions(snapshot)):
             return
         if self._rating_wait is None:
             self._rating_wait = RatingWait(status)
@@ -224,14 +225,14 @@ class LocalCluster:
             self._reached.set()
 
     def _announce_champions(self) -> None:
-        view = self.build_snapshot()
-        if (status := view.leader_status) is not None:
+        snapshot = self.build_snapshot()
+        if (status := snapshot.leader_status) is not None:
             for line in describe_champions(status):
                 self._display.show_message(line)
-        self._display.show_message(self._champion_ready_text(view))
+        self._display.show_message(self._champion_ready_text(snapshot))
 
-    def _champion_ready_text(self, view: LocalClusterSnapshot) -> str:
-        address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{view.games[0]}/champion"
+    def _champion_ready_text(self, snapshot: LocalClusterSnapshot) -> str:
+        address = f"{self._spec.plans[0].url}/dashboard#games/new/against/{snapshot.games[0]}/champion"
         return f"Your champion is ready: play it at {address} (training continues until you press Ctrl-C)"
 
     async def _wait_for_any_event(self, *events: asyncio.Event, minutes: float | None = None) -> None:
@@ -243,17 +244,17 @@ class LocalCluster:
             for task in tasks:
                 task.cancel()
 
-    def _describe_stop_reason(self, view: LocalClusterSnapshot) -> str:
+    def _describe_stop_reason(self, snapshot: LocalClusterSnapshot) -> str:
         if self._all_failed.is_set():
             return "all nodes have failed too many times; stopping"
         if self._reached.is_set():
             return "every node has installed the champions; stopping"
-        missing = "; ".join(describe_missing_champions(view)) if self._spec.until_champion else ""
+        missing = "; ".join(describe_missing_champions(snapshot)) if self._spec.until_champion else ""
         return f"{self._spec.minutes:g} minutes have passed{f', but {missing}' if missing else ''}; stopping"
 
     # ---- state and messages ----
 
-    def _build_node_view(self, plan: NodeLaunchPlan, service: ServiceStatus | None) -> LocalNodeSnapshot:
+    def _build_node_snapshot(self, plan: NodeLaunchPlan, service: ServiceStatus | None) -> LocalNodeSnapshot:
         poller = self._pollers[plan.name]
         child = self._children[plan.name]
         running = service is not None and service.state is ServiceState.RUNNING and child.pid is not None
@@ -273,6 +274,7 @@ class LocalCluster:
             if status.state in {ServiceState.FAILED, ServiceState.BACKOFF}:
                 self._display.show_message(f"{status.name}: {status.last_error}")
             return
+
         error = (status.last_error or "").removeprefix(f"{ProcessExitedError.__name__}: ")
         if status.state is ServiceState.BACKOFF:
             self._display.show_message(f"{status.name} {error}; restarting it")
@@ -281,7 +283,11 @@ class LocalCluster:
             self._display.show_message(f"{status.name} {error}; it will not be restarted for {minutes:.0f} minutes")
         elif status.state is ServiceState.ABANDONED:
             self._display.show_message(f"{status.name} is not stopping")
-        (self._given_up.add if status.state is ServiceState.FAILED else self._given_up.discard)(status.name)
+
+        if status.state is ServiceState.FAILED:
+            self._given_up.add(status.name)
+        else:
+            self._given_up.discard(status.name)
         if len(self._given_up) == len(self._children):
             self._all_failed.set()
 
@@ -296,6 +302,11 @@ class LocalCluster:
         )
 
     def _create_kernel_compiler(self, log: Path) -> LoggedChildProcess:
-        env = self._spec.environment
-        kill = self._kill_now
-        return LoggedChildProcess(KERNELS_MODULE, [], log=log, environment=env, grace_s=KERNELS_GRACE_S, kill_now=kill)
+        return LoggedChildProcess(
+            KERNELS_MODULE,
+            [],
+            log=log,
+            environment=self._spec.environment,
+            grace_s=KERNELS_GRACE_S,
+            kill_now=self._kill_now,
+        )

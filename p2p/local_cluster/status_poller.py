@@ -10,8 +10,8 @@ from p2p.local_cluster.launch_plan import NodeLaunchPlan
 from p2p.transport.client.failure_reasons import describe_client_error
 from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 
-POLL_S = 1.0  # between two polls
-TIMEOUT_S = 2.0  # for a response
+POLL_S = 1.0
+TIMEOUT_S = 2.0
 LIMITS = aiohttp.ClientTimeout(total=TIMEOUT_S)
 RESPONSE_BYTES_MAX = 1 << 20
 
@@ -35,7 +35,7 @@ class StatusPoller:
             self.clear_status(f"no answer in {TIMEOUT_S:g} s")
         except (aiohttp.ClientError, OSError) as error:
             self.clear_status(f"is not responding ({describe_client_error(error)})")
-        except ValueError as error:  # a ValidationError is one
+        except ValueError as error:  # includes ValidationError
             kind = "of another version" if isinstance(error, ValidationError) else str(error)
             self.clear_status(f"its response is unusable ({kind})")
         else:

@@ -13,7 +13,7 @@ from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.local_cluster.launch_plan import NodeLaunchPlan
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
-STARTUP_S = 60.0  # for all nodes to start and elect a leader, on a busy machine
+STARTUP_S = 60.0  # time for all nodes to start and elect a leader, on a busy machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class LocalClusterSnapshot:
     goal: str = ""  # what the cluster runs until; "": no goal
     ready: str = ""  # once the goal is reached and the cluster continues: where to play its champion
     kernels: str = ""  # a note while the compiler runs
-    has_started: bool = False  # an earlier view was past `is_starting`
+    has_started: bool = False  # an earlier snapshot was past `is_starting`
 
     @property
     def is_starting(self) -> bool:
@@ -55,7 +55,7 @@ class LocalClusterSnapshot:
     def leader_status(self) -> NodeStatus | None:
         """The status of the leader, or without one of any node that responds; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
-        return max(statuses, key=lambda it: (it.role == "leader", it.epoch), default=None)
+        return max(statuses, key=lambda status: (status.role == "leader", status.epoch), default=None)
 
     @property
     def cluster_games(self) -> tuple[str, ...]:
@@ -75,20 +75,20 @@ class LocalClusterSnapshot:
     def cluster_ids(self) -> tuple[str, ...]:
         """The ids of the clusters that the nodes belong to: one, once they have found each other."""
         ids = (node.status.cluster_id for node in self.nodes if node.status is not None)
-        return tuple(dict.fromkeys(it for it in ids if it))
+        return tuple(dict.fromkeys(cluster_id for cluster_id in ids if cluster_id))
 
     @property
     def games_per_s(self) -> float | None:
         """Selfplay games per second of all nodes together; None if not measured yet."""
         games = () if self.leader_status is None else self.leader_status.games
-        rates = [it.games_per_h for it in games if it.games_per_h is not None]
+        rates = [game.games_per_h for game in games if game.games_per_h is not None]
         return sum(rates) / 3600 if rates else None
 
     def games_per_h(self, node: LocalNodeSnapshot) -> float | None:
         """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
         if len(self.nodes) == 1:
             return None if self.games_per_s is None else 3600 * self.games_per_s
-        statuses = (self.leader_status, *(it.status for it in self.nodes))
+        statuses = (self.leader_status, *(peer.status for peer in self.nodes))
         rows = (row for status in statuses if status is not None for row in status.peers)
         return next((row.games_per_h for row in rows if row.node_id == node.plan.name), None)
 
@@ -103,25 +103,25 @@ class ActivityLineDeduplicator:
         """The outcomes that are new since the last status."""
         if status is None:
             return []
-        before = self._shown
+        shown_lines = self._shown
         self._shown = status.recent
-        return [it for it in status.recent if it not in before]
+        return [line for line in status.recent if line not in shown_lines]
 
 
-def describe_missing_champions(view: LocalClusterSnapshot) -> Iterator[str]:
+def describe_missing_champions(snapshot: LocalClusterSnapshot) -> Iterator[str]:
     """What is missing until every game has a champion that every node has installed."""
-    leading = view.leader_status
-    if leading is None:
+    leader_status = snapshot.leader_status
+    if leader_status is None:
         yield "no node has responded yet"
         return
-    for game in view.games:
-        champion = leading.champions.get(game)
+    for game in snapshot.games:
+        champion = leader_status.champions.get(game)
         if champion is None:
             yield f"{game} has no champion yet"
             continue
-        late = [node.plan.name for node in view.nodes if installed_champion(node, game) != champion.sha256]
-        if late:
-            yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(late)}"
+        lagging_nodes = [node.plan.name for node in snapshot.nodes if installed_champion(node, game) != champion.sha256]
+        if lagging_nodes:
+            yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(lagging_nodes)}"
 
 
 def installed_champion(node: LocalNodeSnapshot, game: str) -> str | None:
@@ -130,11 +130,13 @@ def installed_champion(node: LocalNodeSnapshot, game: str) -> str | None:
     champion = None if status is None else status.champions.get(game)
     if status is None or champion is None:
         return None
-    where = status.model_distribution.get(champion.sha256)
-    return champion.sha256 if where is not None and node.plan.name in where.nodes else None
+    distribution = status.model_distribution.get(champion.sha256)
+    return champion.sha256 if distribution is not None and node.plan.name in distribution.nodes else None
 
 
 def running_jobs(node: LocalNodeSnapshot) -> Sequence[JobStatusRow]:
     """The jobs that run on a node, from its own status: only that has their latest progress."""
     status = node.status
-    return () if status is None else [it for it in status.jobs if it.node == node.plan.name and it.status == "running"]
+    if status is None:
+        return ()
+    return [job for job in status.jobs if job.node == node.plan.name and job.status == "running"]

@@ -1,4 +1,4 @@
-"""Runs a module so that it exits with its parent: `python -m p2p.local_cluster.tether SECONDS PYTHON_M ARGUMENTS...`.
+"""Runs a module so that it exits with its parent: `python -m p2p.local_cluster.tether SECONDS MODULE ARGUMENTS...`.
 
 The module runs as with `python -m`. Standard input is a pipe whose other end only the parent holds and never writes to:
 however the parent exits, kill -9 included, the kernel closes that end. Then this process sends itself SIGTERM, and
@@ -21,9 +21,9 @@ def main(arguments: list[str]) -> None:
     grace_s = float(arguments[0])
     module = arguments[1]
     pipe = os.dup(STDIN)  # child processes do not inherit it
-    nothing = os.open(os.devnull, os.O_RDONLY)
-    os.dup2(nothing, STDIN)
-    os.close(nothing)
+    devnull = os.open(os.devnull, os.O_RDONLY)
+    os.dup2(devnull, STDIN)
+    os.close(devnull)
     threading.Thread(target=exit_when_pipe_closes, args=(pipe, grace_s), daemon=True, name="tether").start()
     sys.argv[1:] = arguments[2:]
     runpy.run_module(module, run_name="__main__", alter_sys=True)

@@ -22,7 +22,7 @@ from p2p.node.shutdown_signals import MessageDisplay, ShutdownState, handle_stop
 from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096
-PAUSE_MAX_S = 60.0  # before a start; the first pause is a second, each further one twice as long
+PAUSE_MAX_S = 60.0  # longest pause before a restart; pauses begin at one second and double
 SETTLED_S = 600.0  # a node that has run for this long is restarted without a longer pause
 
 
@@ -51,6 +51,7 @@ async def run_with_watchdog(
             code = await process.run(stop, display)
             if stop.requested.is_set() or code == 0:
                 return code
+
             failures = 1 if monotonic() - began >= SETTLED_S else failures + 1
             pause_s = backoff_s(1.0, failures - 1, PAUSE_MAX_S)
             display.show_message(f"the node exited with {describe_exit_code(code)}; restarting it in {pause_s:g} s")
@@ -66,7 +67,7 @@ class WatchedNodeProcess:
     def __init__(
         self, arguments: Sequence[str], environment: Mapping[str, str], address: Path, timeouts: WatchdogTimeouts
     ) -> None:
-        """`address`: where the node sends its reports."""
+        """Prepare the process, which will send its reports to the Unix socket at `address`."""
         self._command = [sys.executable, "-P", "-m", TETHER, f"{timeouts.grace_s:g}", "p2p", *arguments]
         silent_us = round(1e6 * timeouts.silent_s)
         self._environment = {**environment, "NOTIFY_SOCKET": str(address), "WATCHDOG_USEC": str(silent_us)}
@@ -74,7 +75,7 @@ class WatchedNodeProcess:
         self._timeouts = timeouts
 
     async def run(self, stop: ShutdownState, display: MessageDisplay) -> int:
-        """Run it until it ends, stops working, or should stop; returns its exit code."""
+        """Run the node until it exits, hangs or is told to stop, and return its exit code."""
         self._address.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reports:
             reports.bind(str(self._address))
@@ -117,7 +118,7 @@ class WatchedNodeProcess:
                 limit_s = self._timeouts.silent_s
 
     async def _terminate(self, process: asyncio.subprocess.Process, stop: ShutdownState) -> None:
-        """Send SIGTERM, and wait as long as it may take, or until a second signal."""
+        """Send SIGTERM, and wait until the process exits, the grace period ends or a second signal arrives."""
         with suppress(ProcessLookupError):
             process.send_signal(signal.SIGTERM)
         waits = [asyncio.create_task(process.wait()), asyncio.create_task(stop.at_once.wait())]

@@ -16,7 +16,7 @@ PARTS = (
     "ringrift_core",
 )  # fmt: skip
 RELEASES = "/opt/ringrift-releases"
-OWN = "distributed_hosts.yaml"  # belongs to who installs, not to the release
+OWN = "distributed_hosts.yaml"  # the operator's own file, which is left out of the release
 INSTALL_S = 3600  # PyTorch is large
 START_S = 300
 UNPACK = """
@@ -39,7 +39,7 @@ class ReleaseArchive:
 
     @staticmethod
     def from_checkout(checkout: Path, programs: str | None = None) -> "ReleaseArchive":
-        """The release that a checkout of the source makes; equal sources make equal archives."""
+        """Pack a checkout into a release. Equal sources give identical archives."""
         paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
         files = (path for path in paths if path.is_file() and not {OWN, ".env", "__pycache__"} & {*path.parts})
         return ReleaseArchive(build_archive({str(path.relative_to(checkout)): path for path in files}), programs)
@@ -64,7 +64,7 @@ class SshRolloutTarget:
         return self.host.name
 
     async def install(self) -> bool:
-        """Install the release without a change to what runs; True if the machine has no node yet."""
+        """Install the release without touching the running node. Return True if the machine has no node yet."""
         folder = f"{RELEASES}/{self.release.id}"
         if await run_as_root(self.host, f"[ -d {folder}/source ] && echo there || :") != "there":
             await run_as_root(self.host, UNPACK.format(folder=folder), self.release.archive)
@@ -83,7 +83,7 @@ class SshRolloutTarget:
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
     async def roll_back(self) -> None:
-        """Run what ran before `start_release`."""
+        """Return to the release that ran before `start_release`."""
         await self._run_release_script("back", limit_s=START_S)
 
     async def _run_release_script(self, *args: str, limit_s: int = 60) -> str:

@@ -55,7 +55,7 @@ def query_supported_schema(python: str) -> int:
 
 
 def main(root: str, python: str) -> int:
-    """Return the exit code."""
+    """Return 0 if the release of the interpreter `python` can run the data folder `root`, and REFUSED if not."""
     needed = read_needed_schema(Path(root))
     if query_supported_schema(python) >= needed:
         return 0

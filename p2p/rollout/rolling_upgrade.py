@@ -11,11 +11,11 @@ from typing import Protocol, TypeVar
 
 from ringrift_core.errors import RingriftError
 
-LOGINS_MAX = 8  # at once: sshd refuses some beyond ten
+LOGINS_MAX = 8  # concurrent SSH logins; sshd refuses some beyond ten
 
 
 class RolloutTarget(Protocol):
-    """A machine, and what is done there; each step is safe to repeat and raises RingriftError."""
+    """The steps of a rollout on one machine. Each is safe to repeat, and raises RingriftError if it fails."""
 
     @property
     def name(self) -> str:
@@ -31,7 +31,7 @@ class RolloutTarget(Protocol):
         """Run the release, and wait until its node is healthy."""
 
     async def roll_back(self) -> None:
-        """Run what ran before."""
+        """Return to the previous release."""
 
 
 Show = Callable[[str], None]
@@ -48,6 +48,8 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
     if faults:
         show("\n".join([*faults, "nothing was changed; fix these machines, or change their status in the hosts file"]))
         return False
+
+    # New machines join through an existing node. Without one, the first machine founds the cluster.
     old = [machine for machine in machines if not is_new[machine.name]]
     leader = await old[0].query_leader() if old else ""
     coordinator = address_of(old[0].name) if old else ""
@@ -67,7 +69,7 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
 
 
 async def roll_back_all(machines: Sequence[RolloutTarget], show: Show) -> bool:
-    """Run on all machines what ran before; False if this failed somewhere."""
+    """Return all machines to their previous release. Return False if that fails on any of them."""
     show(f"rolling back on {', '.join(machine.name for machine in machines)}")
     _, faults = await _run_on_machines(machines, lambda machine: machine.roll_back())
     show("\n".join(faults) or "the rolled-back machines are running the previous release again")
@@ -77,8 +79,9 @@ async def roll_back_all(machines: Sequence[RolloutTarget], show: Show) -> bool:
 def plan_restart_batches(machines: Sequence[RolloutTarget], leader: str, group: int) -> list[Sequence[RolloutTarget]]:
     """The machines in the order in which they are restarted: one, groups, and the leader alone at the end."""
     others = [machine for machine in machines if machine.name != leader]
-    groups = [others[at : at + group] for at in range(1, len(others), group)]
-    return [batch for batch in (others[:1], *groups, [it for it in machines if it.name == leader]) if batch]
+    groups = [others[start : start + group] for start in range(1, len(others), group)]
+    leaders = [machine for machine in machines if machine.name == leader]
+    return [batch for batch in (others[:1], *groups, leaders) if batch]
 
 
 async def _start_release(machine: RolloutTarget, coordinator: str) -> None:
@@ -86,9 +89,9 @@ async def _start_release(machine: RolloutTarget, coordinator: str) -> None:
 
 
 async def _run_on_machines(
-    machines: Sequence[RolloutTarget], act: Callable[[RolloutTarget], Awaitable[Done]]
+    machines: Sequence[RolloutTarget], step: Callable[[RolloutTarget], Awaitable[Done]]
 ) -> tuple[dict[str, Done], list[str]]:
-    """The results by name, and what went wrong."""
+    """Run a step on all machines concurrently. Return the results by machine name, and the error messages."""
     results = dict[str, Done]()
     faults = list[str]()
     slots = asyncio.Semaphore(LOGINS_MAX)
@@ -96,7 +99,7 @@ async def _run_on_machines(
     async def run_step(machine: RolloutTarget) -> None:
         async with slots:
             try:
-                results[machine.name] = await act(machine)
+                results[machine.name] = await step(machine)
             except RingriftError as error:
                 faults.append(str(error))
 

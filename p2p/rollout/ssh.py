@@ -11,8 +11,8 @@ from ringrift_core.errors import RingriftError
 CONNECT_S = 15
 LOGIN_S = 30
 KEEPALIVE_S = 15
-GRACE_S = 10  # between TERM and KILL for a command that takes too long
-LINES_MAX = 5  # of the output of a failed command
+GRACE_S = 10  # time between TERM and KILL for a command that takes too long
+LINES_MAX = 5  # lines of a failed command's output that are shown
 AS_ROOT = 'run="timeout -k {grace} {limit} sh -c"; [ "$(id -u)" = 0 ] || run="sudo -n $run"; exec $run {command}'
 
 
@@ -29,12 +29,13 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
     is_locked = _has_passphrase(host)
     if is_locked and "SSH_AUTH_SOCK" not in copy_environment():
         raise SshCommandError(f"{host.name}: {_passphrase_advice(host)}")
+
     options = {
         "port": host.ssh_port,
         "username": host.ssh_user,
         "client_keys": None if host.key_file is None or is_locked else [host.key_file],  # None: the agent's too
     }
-    whole = AS_ROOT.format(grace=GRACE_S, limit=limit_s, command=shlex.quote(command))
+    root_command = AS_ROOT.format(grace=GRACE_S, limit=limit_s, command=shlex.quote(command))
     try:
         async with asyncssh.connect(
             host.ssh_host,
@@ -43,14 +44,15 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
             keepalive_interval=KEEPALIVE_S,
             **{name: value for name, value in options.items() if value is not None},
         ) as connection:
-            done = await connection.run(whole, input=content, encoding=None, stderr=asyncssh.STDOUT)
+            process = await connection.run(root_command, input=content, encoding=None, stderr=asyncssh.STDOUT)
     except (OSError, asyncssh.Error) as error:
         raise SshCommandError(f"{host.name}: {explain_connection_error(error, host)}") from None
-    assert isinstance(done.stdout, bytes)
-    output = done.stdout.decode(errors="replace").strip()
-    if done.exit_status != 0:
-        latest = "; ".join(output.splitlines()[-LINES_MAX:]) or f"a command ended with {done.returncode}"
-        raise SshCommandError(f"{host.name}: {latest}")
+
+    assert isinstance(process.stdout, bytes)
+    output = process.stdout.decode(errors="replace").strip()
+    if process.exit_status != 0:
+        output_tail = "; ".join(output.splitlines()[-LINES_MAX:]) or f"a command ended with {process.returncode}"
+        raise SshCommandError(f"{host.name}: {output_tail}")
     return output
 
 

@@ -1,7 +1,7 @@
-"""Checks each request before its handler runs, and counts it afterwards; has the callers' tokens and limits.
+"""Admits or refuses each request by the caller's token and limits, and counts it afterwards.
 
-The order is: the page that sent it, the route, the network or token, the limits of the caller, the body. So a
-caller that is refused costs no parsing.
+The checks run in this order: origin, route, network or token, the caller's limits, body. So a refused caller costs no
+parsing.
 """
 
 import hashlib
@@ -35,7 +35,7 @@ from ringrift_core.errors import StorageError
 
 FILE_BYTES_MAX = 1 << 20
 LINE = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]{0,63})\s+(\S+)")
-CALLERS_MAX = 10_000  # whose rate is remembered, the latest
+CALLERS_MAX = 10_000  # only this many recent callers have their rate tracked
 BURST_S = 2.0  # a caller may burst this many seconds' worth of requests
 ANY_ORIGIN = "*"
 CALLER = web.RequestKey("caller", str)  # the name of the request's token
@@ -58,17 +58,21 @@ class CallerTokens:
             raise ConfigError(f"--tokens: {error}") from error
         if not text.strip():  # as while it is being rewritten
             raise ConfigError(f"{path} is empty; add a line with a name and a token, or a # comment to admit nobody")
+
         self._names: dict[bytes, str] = {}
         for number, line in enumerate(text.split("\n"), 1):
-            if not (content := line.partition("#")[0].strip()):
+            content = line.partition("#")[0].strip()
+            if not content:
                 continue
-            found = LINE.fullmatch(content)
-            if found is None or not is_well_formed_token(token := strip_quotes(found[2])):
+            match = LINE.fullmatch(content)
+            token = strip_quotes(match[2]) if match else ""
+            if match is None or not is_well_formed_token(token):
                 raise ConfigError(
                     f"{path}:{number}: expected a name, a space and a token of {CHARS_MIN} to {CHARS_MAX} letters, "
                     "digits and -._~+/="
                 )
-            if self._names.setdefault(_hash_token(token), found[1]) != found[1]:
+            caller = match[1]
+            if self._names.setdefault(_hash_token(token), caller) != caller:
                 raise ConfigError(f"{path}:{number}: another caller has the same token; give each caller its own")
 
     def find_caller(self, token: str) -> str | None:
@@ -80,7 +84,7 @@ class CallerRateLimiter:
     """Limits the open requests and the rate of each caller."""
 
     def __init__(self, open_max: int, per_s: float | None) -> None:
-        """`per_s` None: any rate."""
+        """Allow each caller `open_max` concurrent requests, and `per_s` per second unless that is None."""
         self._open_max = open_max
         self._per_s = per_s
         self._open: Counter[str] = Counter()
@@ -113,7 +117,7 @@ class CallerRateLimiter:
 
 
 class ServeRequestGuard:
-    """Its `middleware` is the only one of the server."""
+    """Checks the origin, route, credentials and limits of each request, as the server's only middleware."""
 
     def __init__(
         self, routes: Sequence[Route], web_game_paths: Collection[str], options: ServeOptions, metrics: ServeMetrics
@@ -136,10 +140,12 @@ class ServeRequestGuard:
         started = time.monotonic()
         response = await error_middleware(request, lambda _: self._check_and_handle(request, handler))
         response.headers.update(HEADERS.get(response.status, {}))
-        if (origin := request.headers.get("Origin")) is not None and self._is_origin_allowed(origin):
+        origin = request.headers.get("Origin")
+        if origin is not None and self._is_origin_allowed(origin):
             response.headers.update({"Access-Control-Allow-Origin": origin, "Vary": "Origin"})
         if self.is_closing:
             response.force_close()
+
         route = request.path if request.path in self._paths else "other"
         if route in self._web_game_paths and response.status >= 400 and response.status != CLIENT_GONE:
             # The game hides failures behind random moves, so its operator may notice them only here.
@@ -149,7 +155,8 @@ class ServeRequestGuard:
         return response
 
     async def _check_and_handle(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        if (origin := request.headers.get("Origin")) is not None and not self._is_origin_allowed(origin):
+        origin = request.headers.get("Origin")
+        if origin is not None and not self._is_origin_allowed(origin):
             message = "this website is not allowed to call the server; start the server with --allow-origin"
             raise RequestError(message, 403, code="foreign_page")
         if request.path not in self._paths:
@@ -157,6 +164,7 @@ class ServeRequestGuard:
             raise RequestError(f"unknown path; this server has {', '.join(self._paths)}", 404)
         if request.method == "OPTIONS":
             return web.Response(status=204, headers=PREFLIGHT)
+
         route = self._routes.get(request.path)
         if route is not None and route.principals == EVERYBODY:
             return await handler(request)
@@ -170,13 +178,16 @@ class ServeRequestGuard:
         return ANY_ORIGIN in self._origins or origin in self._origins
 
     def _is_from_allowed_network(self, request: web.Request) -> bool:
-        """A proxy inside the network must not admit everyone outside it. Without tokens, this machine is allowed."""
+        """Whether a request comes directly from an allowed network. Without tokens, this machine counts as one.
+
+        Proxied requests never do, or a proxy inside the network would admit everyone outside it.
+        """
         peer = classify_connection(request.transport, request.headers)
         is_listed = any(is_in_network(peer.address, network) for network in self._networks)
         return not peer.proxied and (is_listed or (self.tokens is None and is_loopback(peer.address)))
 
     def _authenticate_caller(self, request: web.Request) -> str:
-        """The name of the token or, for a caller that needs none, the address."""
+        """Return the name of the caller's token, or its address if it needs none. Raises RequestError if refused."""
         header = request.headers.get("Authorization")
         if self.tokens is None:
             if self._networks and not self._is_from_allowed_network(request):

@@ -41,9 +41,12 @@ class CachedClusterId(BaseModel):
 
 
 class ChampionCache:
-    """Call `restore` once a worker has started, and `save` after changes."""
+    """Holds the champions that are playing, and keeps copies of them on disk.
 
-    is_stale = False  # a server reports that in /health
+    Call `restore` once a worker has started, and `save` after changes.
+    """
+
+    is_stale = False  # a server reports staleness in /health instead
 
     def __init__(self, path: Path, workers: MoveWorkerPool) -> None:
         self.path = path
@@ -52,8 +55,9 @@ class ChampionCache:
         self._champions: dict[str, LoadedChampion] = {}
         self._saved: dict[Path, bytes] = {}
         self._save_after = 0.0
-        self._errors: dict[str, str] = {}  # by game: why its copy was not restored; "": why copies are not saved
-        self.cluster_id: str | None = None  # of the champions, if known
+        # Why the copy of a game was not restored, by game. The key "" holds why the copies cannot be saved.
+        self._errors: dict[str, str] = {}
+        self.cluster_id: str | None = None  # the cluster that the champions come from, if known
         self.ratings: Mapping[str, PlayerRating] = {}  # by digest; they replace the Elo in the files
 
     @property
@@ -70,12 +74,12 @@ class ChampionCache:
         return champion.player if rating is None else champion.player.model_copy(update=dict(rating))
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
-        """The same with its net."""
+        """The champion of a game together with its checkpoint; None if it has none."""
         player = self.get_champion_info(game)
         return None if player is None else LoadedChampion(player, self._champions[game].file)
 
     def conditions(self) -> Iterator[Condition]:
-        """Copies that cannot be saved or restored."""
+        """Yield a condition for each failure to save or restore the copies."""
         for game, message in self._errors.items():
             yield Condition(
                 type=ConditionType.CHAMPION_CACHE_FAILING,
@@ -94,8 +98,8 @@ class ChampionCache:
         """Record ratings by digest. A source that lags behind does not erase a measurement."""
         merged = dict(self.ratings)
         for sha256, rating in ratings.items():
-            known = merged.get(sha256)
-            if known is None or known.vs_bundled is None or rating.vs_bundled is not None:
+            previous = merged.get(sha256)
+            if previous is None or previous.vs_bundled is None or rating.vs_bundled is not None:
                 merged[sha256] = rating
         self.ratings = merged
 
@@ -116,14 +120,17 @@ class ChampionCache:
             self.ratings = await asyncio.to_thread(read_ratings, self.path)
         except StorageError as error:
             logger.warning("the saved champions count as unmeasured until their source responds: %s", error)
+
         for game in map(str, CONFIG_KEYS):
             path = self._cached_net_path(game)
             try:
                 if await asyncio.to_thread(path.exists):
-                    await self.activate_champion(file := await asyncio.to_thread(read_champion_file, game, path))
+                    file = await asyncio.to_thread(read_champion_file, game, path)
+                    await self.activate_champion(file)
                     self._saved[path] = file.content
             except (OSError, StorageError, RequestError) as error:
                 self._errors[game] = f"The saved champion of {game} cannot be loaded: {error}."
+
         try:
             if await asyncio.to_thread(self._origin_path.exists):
                 content = await asyncio.to_thread(read_bounded, self._origin_path, ORIGIN_BYTES_MAX)
@@ -139,6 +146,7 @@ class ChampionCache:
         if self.cluster_id is not None:
             files[self._origin_path] = CachedClusterId(cluster_id=self.cluster_id).model_dump_json().encode()
         files |= {self._cached_net_path(game): champion.file.content for game, champion in self._champions.items()}
+
         try:
             await asyncio.to_thread(self._write_changed_files, files)
         except (OSError, StorageError) as error:

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import aiohttp
 from pydantic import ValidationError
@@ -31,8 +31,8 @@ from ringrift_core.serving.ratings_file import read_ratings
 from ringrift_core.serving.schemas import ServedPlayer, ServedPlayersResponse
 
 LIST_S = 5.0
-DOWNLOAD_S = 300.0  # for one net
-STALL_S = 30.0  # of a download without a byte
+DOWNLOAD_S = 300.0  # time limit for downloading one net
+STALL_S = 30.0  # a download fails after this long without data
 PLAYERS_BYTES_MAX = 1 << 20
 HINTS = {
     404: "; it may be starting or running an earlier version of RingRift, or its champion has just changed",
@@ -40,7 +40,7 @@ HINTS = {
 }
 CHECK_FOLDER = "Restore the folder, and check that this user can read it."
 
-Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
+Stamp = tuple[int, int, int]  # inode, size and ctime, which change whenever the file does
 
 logger = logging.getLogger(__name__)
 
@@ -76,7 +76,7 @@ class ChampionUpstream(Protocol):
 
 
 class NodeChampionSource:
-    """A node, over HTTP."""
+    """Fetches champions from a node over HTTP."""
 
     def __init__(self, url: URL, credentials: Credentials | None, trust: ssl.SSLContext | None = None) -> None:
         """`trust` verifies the node if its URL is https; None: the system's CAs do."""
@@ -89,7 +89,8 @@ class NodeChampionSource:
         """The champions in the node's state."""
         try:
             content = await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
-            response = ServedPlayersResponse.model_validate_json(content, extra="ignore")  # of later releases
+            # later releases may add fields
+            response = ServedPlayersResponse.model_validate_json(content, extra="ignore")
         except ValidationError:
             raise ChampionUpdateError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
         if response.rules != RULES_DIGEST:
@@ -121,7 +122,8 @@ class NodeChampionSource:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             waited_s = STALL_S if isinstance(error, aiohttp.ServerTimeoutError) else timeout_s
             raise ChampionUpdateError(f"it {describe_request_error(error, waited_s)}") from error
-        if (status := response.status) in {401, 403}:
+        status = response.status
+        if status in {401, 403}:
             raise ChampionUpdateError(
                 f"it {'refused the token' if headers else 'requires a token'} (status {status})",
                 f"Put the cluster's token in --cluster-token-file, or set {CLUSTER_VARIABLE} and restart the server.",
@@ -131,13 +133,19 @@ class NodeChampionSource:
         return response.content
 
 
+class _HashedFile(NamedTuple):
+    path: Path
+    stamp: Stamp
+    sha256: str  # "" if the file cannot be read
+
+
 class FolderChampionSource:
     """A folder with files such as `canonical_hex8_2p.pth`, or the data folder of a node."""
 
     def __init__(self, folder: Path) -> None:
         self.name = str(folder)
         self._folder = NodeFolder(folder)
-        self._files: dict[str, tuple[Path, Stamp, str]] = {}  # by game, with the digest
+        self._files: dict[str, _HashedFile] = {}  # by game
         self._ratings_error = ""  # the latest, so that it is logged once
 
     async def list_champions(self) -> ChampionListing:
@@ -152,7 +160,7 @@ class FolderChampionSource:
     async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:  # noqa: ARG002 - a newer file is just as good
         """Read the file of a game."""
         try:
-            return await asyncio.to_thread(read_champion_file, game, self._files[game][0])
+            return await asyncio.to_thread(read_champion_file, game, self._files[game].path)
         except StorageError as error:
             raise ChampionUpdateError(str(error), "Replace the file with a net that this user can read.") from error
 
@@ -161,16 +169,18 @@ class FolderChampionSource:
             raise StorageError("the folder does not exist")
         paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_champion_file(key)) is not None}
         self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
-        path = self._folder.started_settings  # a server may have access to the nets alone
-        started = load_last_start_settings(path) if os.access(path, os.R_OK) else None
-        digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
-        return ChampionListing(None if started is None else started.cluster_id, digests, self._read_ratings())
+        digests = {game: file.sha256 for game, file in self._files.items()}
+
+        settings_path = self._folder.started_settings  # a server may have access to the nets alone
+        last_start = load_last_start_settings(settings_path) if os.access(settings_path, os.R_OK) else None
+        cluster_id = None if last_start is None else last_start.cluster_id
+        return ChampionListing(cluster_id, digests, self._read_ratings())
 
     def _read_ratings(self) -> dict[str, PlayerRating]:
         """The ratings beside the nets; an unusable file must not hold up new champions."""
         ratings: dict[str, PlayerRating] = {}
         problem = ""
-        for folder in sorted({path.parent for path, _, _ in self._files.values()}):
+        for folder in sorted({file.path.parent for file in self._files.values()}):
             try:
                 ratings |= read_ratings(folder)
             except StorageError as error:
@@ -185,16 +195,16 @@ class FolderChampionSource:
         paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical_path(key))
         return next((path for path in paths if path.exists()), None)
 
-    def _hash_if_changed(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
+    def _hash_if_changed(self, game: str, path: Path) -> _HashedFile:
         status = path.stat()
         previous = self._files.get(game)
         stamp = status.st_ino, status.st_size, status.st_ctime_ns
-        if previous is not None and previous[1] == stamp and previous[2]:
+        if previous is not None and previous.stamp == stamp and previous.sha256:
             return previous
         try:
-            return path, stamp, read_champion_file(game, path).sha256
-        except StorageError:  # must not hold up the other games
-            return path, stamp, ""
+            return _HashedFile(path, stamp, read_champion_file(game, path).sha256)
+        except StorageError:  # one unreadable file must not hold up the other games
+            return _HashedFile(path, stamp, sha256="")
 
 
 def _extract_rating(champion: ServedPlayer) -> PlayerRating:

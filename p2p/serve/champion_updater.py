@@ -1,4 +1,4 @@
-"""ChampionUpdater: keeps the champions up to date from the first of several sources that works; the duty "following".
+"""Keeps the champions up to date from the first of several sources that works, as the duty "following".
 
 Whatever goes wrong, the last good champions keep playing. Another cluster is followed only if it has the same
 champions, as after a restore: a node that has lost its data must not replace them with its first weak nets.
@@ -23,7 +23,7 @@ FOLLOWING = DutySpec(
     "Check that the node or folder in --follow is available. The last good champions keep playing.",
 )
 DEADLINE_S = 60.0  # longer than the restart of a node
-RETRY_S = 300.0  # before a refused net is fetched again; the cause may have been a lack of memory
+RETRY_S = 300.0  # delay before a refused net is fetched again; the cause may have been a lack of memory
 
 logger = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ class ChampionLoadError(ChampionUpdateError):
 
 
 class ChampionUpdater:
-    """Call `refresh` regularly."""
+    """Loads new champions from the sources into the cache. Call `refresh` regularly."""
 
     def __init__(self, sources: Sequence[ChampionUpstream], champions: ChampionCache, duties: DutyRegistry) -> None:
         self._sources = list(sources)
@@ -47,10 +47,14 @@ class ChampionUpdater:
         failures: list[tuple[str, ChampionUpdateError]] = []
         for source in tuple(self._sources):
             errors = await self._update_from_source(source)
-            failures = [*failures, *((source.name, error) for error in errors)] if errors else []
+            if errors:
+                failures += [(source.name, error) for error in errors]
+            else:
+                failures = []  # one working source is enough
             if all(isinstance(error, ChampionLoadError) for error in errors):
                 break
             self._sources.append(self._sources.pop(0))
+
         problem = ""
         if failures:
             failures.sort(key=lambda failure: not failure[1].remedy)  # a specific cause before a node that is down
@@ -61,6 +65,7 @@ class ChampionUpdater:
         else:
             await self._champions.save()  # in case the cache folder was cleaned
             self._duty.record_success()
+
         if problem != self.problem:
             logger.warning("%s", problem or "the champions are up to date again")
         self.problem = problem
@@ -74,6 +79,7 @@ class ChampionUpdater:
             self._require_same_cluster(listing)
         except ChampionUpdateError as error:
             return [error]
+
         if listing.is_stale:
             remedy = "Run `ringrift-p2p doctor` on that node, or list more nodes in --follow."
             message = "it is cut off from its cluster, so its champions may be out of date"
@@ -83,6 +89,7 @@ class ChampionUpdater:
             errors.append(ChampionUpdateError(f"it no longer has a champion of {', '.join(missing)}", remedy))
         elif listing.cluster_id:
             champions.cluster_id = listing.cluster_id
+
         previous_ratings = champions.ratings
         champions.add_ratings(listing.ratings)  # first, so that no request finds a weak champion without its rating
         for game, sha256 in listing.digests.items():
@@ -111,8 +118,8 @@ class ChampionUpdater:
         return f"delete {self._champions.path} and restart the server."
 
     async def _replace_champion(self, source: ChampionUpstream, game: str, sha256: str) -> None:
-        refused, retry_at, cause = self._refused.get(game, (None, 0.0, ""))
-        if refused != sha256 or time.monotonic() >= retry_at:
+        refused_sha256, retry_at, cause = self._refused.get(game, (None, 0.0, ""))
+        if refused_sha256 != sha256 or time.monotonic() >= retry_at:
             file = await source.fetch(game, sha256)
             try:
                 await self._champions.activate_champion(file)

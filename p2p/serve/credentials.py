@@ -16,13 +16,17 @@ from ringrift_core.config.environment import ConfigError
 
 
 class ServeCredentials:
-    """The constructor reads the files and raises ConfigError; `reloader` reads them again while it runs."""
+    """The certificate and tokens of a server.
+
+    The constructor reads their files and may raise ConfigError. `reloader` reads them again while it runs.
+    """
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
         self.reloader = SecretReloader()
         self.credentials = Credentials()  # for the followed cluster
         uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.node_urls)
-        self._files = files = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
+        files = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
+        self._files = files
         self.tls = files.server if files and options.tls else None
         self.trust = files.client if files else None
         path = options.cluster_token_file
@@ -44,7 +48,7 @@ class ServeCredentials:
         self.reloader.watch_files("token file", [path], load)
 
     def conditions(self, now: float) -> Iterator[Condition]:
-        """Files that cannot be reloaded, and certificates that expire."""
+        """Yield conditions for files that cannot be reloaded or are ignored, and for expiring certificates."""
         yield from self.reloader.failure_conditions()
         yield from ignored_file_conditions(self.credentials)
         if self._files is not None:

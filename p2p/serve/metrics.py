@@ -63,7 +63,7 @@ class ServeMetrics(Collector):
         return generate_latest(self._registry)
 
     def collect(self) -> Iterator[Metric]:
-        """The figures of this moment."""
+        """Yield the current metrics of the workers, champions, conditions and duties."""
         workers = self._workers
         yield GaugeMetricFamily("ringrift_serve_open_requests", "Requests being worked on.", workers.open_requests)
         yield GaugeMetricFamily("ringrift_serve_workers", "Workers that take requests.", len(workers.pids))

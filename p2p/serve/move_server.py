@@ -56,12 +56,12 @@ from ringrift_core.config.settings_sections import NotifySettings
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.schemas import MS_MAX
 
-FILES_S = 1.0  # between two checks of the champions' files
-FOLLOW_S = 5.0  # between two polls of the cluster
-WARM_START_S = 15.0  # that a server with saved champions waits for newer ones before it listens
+FILES_S = 1.0  # interval between checks of the champions' files
+FOLLOW_S = 5.0  # interval between polls of the cluster
+WARM_START_S = 15.0  # how long a server with saved champions waits for newer ones before it listens
 REFRESH_TIMEOUT_S = 3600.0
-POLL_S = 0.1  # while the server starts or stops
-DRAIN_S = MS_MAX / 1000 + 5.0  # for open requests at the end
+POLL_S = 0.1  # polling interval while the server starts or stops
+DRAIN_S = MS_MAX / 1000 + 5.0  # time for open requests to finish at shutdown
 NOTIFY_VARIABLE = "RINGRIFT_SERVE_NOTIFY_URL"
 BACKLOG = 1024
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -74,8 +74,8 @@ class ServeHealth(BaseModel):
     """Whether the server answers requests, and what needs attention."""
 
     healthy: bool
-    status: Literal["healthy", "unhealthy"]  # the same, for the web game
-    workers: int  # that take requests now
+    status: Literal["healthy", "unhealthy"]  # repeats `healthy` for the web game
+    workers: int  # workers that are accepting requests
     problems: list[str]
     conditions: tuple[Condition, ...] = ()
     duties: tuple[DutyStatus, ...] = ()
@@ -91,7 +91,7 @@ ROUTES = (
 
 
 class MoveServer:
-    """The parts of a server; the constructor reads the files that the options name, and starts nothing."""
+    """Wires up a move server. The constructor reads the files that the options name, and starts nothing."""
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
         self._options = options
@@ -100,6 +100,7 @@ class MoveServer:
         self._conditions = ConditionRegistry(self._clock)
         self._conditions.add_listener(_log_condition_change)
         self._duties = DutyRegistry(self._conditions, self._clock)
+
         self._champions = ChampionCache(options.cache_folder, self._workers)
         self._conditions.add_source(self._champions.conditions)
         self._conditions.add_source(self._champions.strength_conditions)
@@ -107,6 +108,7 @@ class MoveServer:
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_champion_sources(options, self.access)
         self._updater = ChampionUpdater(sources, self._champions, self._duties) if sources else None
+
         self._metrics = ServeMetrics(
             self._workers, self._champions, self._list_problems, self._conditions, self._duties
         )
@@ -143,11 +145,15 @@ class MoveServer:
         limits = ConnectionLimits(total=limit, per_site=min(limit, 2 * self._options.open_max))
         runner = create_limited_runner(self._build_app(), limits, refusals)
         await runner.setup()
+
         host = self._options.host
         port = listener.getsockname()[1]
+        scheme = "https" if self._tls else "http"
+        url_host = f"[{host}]" if ":" in host else host
         try:
             async with ConnectionAcceptor(runner, listener, limits, refusals, self._tls):
-                yield f"http{'s' if self._tls else ''}://{f'[{host}]' if ':' in host else host}:{port}"
+                yield f"{scheme}://{url_host}:{port}"
+
             self._guard.is_closing = True
             with suppress(TimeoutError):
                 async with asyncio.timeout(DRAIN_S):
@@ -176,7 +182,9 @@ class MoveServer:
             "GET /openapi.json": self._handle_openapi,
         }
         app = web.Application(middlewares=[self._guard.middleware], client_max_size=GAME_BYTES_MAX)
-        app.add_routes(web.route(it.method, it.pattern, handlers[f"{it.method} {it.pattern}"]) for it in ROUTES)
+        app.add_routes(
+            web.route(spec.method, spec.pattern, handlers[f"{spec.method} {spec.pattern}"]) for spec in ROUTES
+        )
         for route, handler in self._web_game.handlers.items():
             method, path = route.split()
             app.router.add_route(method, path, handler)
@@ -212,10 +220,13 @@ class MoveServer:
 
     def _list_problems(self) -> list[str]:
         """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
-        following = "" if self._updater is None else self._updater.problem
-        serious = (it for it in self._conditions.active if it.severity is not Severity.INFO)
-        conditions = (it.summary for it in serious if not (following and it.subject == FOLLOWING.name))
-        return [problem for problem in (following, *conditions) if problem]
+        follow_problem = "" if self._updater is None else self._updater.problem
+        problems = [follow_problem]
+        for condition in self._conditions.active:
+            is_duplicate = bool(follow_problem) and condition.subject == FOLLOWING.name
+            if condition.severity is not Severity.INFO and not is_duplicate:
+                problems.append(condition.summary)
+        return [problem for problem in problems if problem]
 
     # ---- keeping up to date ----
 
@@ -251,9 +262,12 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     assert task is not None, "this is a coroutine"
     if options.tokens is not None and options.tls is None and not is_loopback_host(options.host):
         logger.warning("tokens are sent in plain text; use --tls-cert and --tls-key, or a proxy with TLS")
+
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
     systemd = SystemdNotifier(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
+
+    # A signal cancels the start-up. Once the server is ready, it begins a clean shutdown instead.
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)
     with (
@@ -265,9 +279,9 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
                 loop.add_signal_handler(number, stop.set)
             logger.info("serving moves at %s", url)
             systemd.notify("READY=1")
-            alive = asyncio.create_task(systemd.send_watchdog_pings())
+            watchdog_task = asyncio.create_task(systemd.send_watchdog_pings())
             await stop.wait()
-            alive.cancel()
+            watchdog_task.cancel()
             systemd.notify("STOPPING=1")
             logger.info("finishing in-flight requests, then stopping")
 
@@ -287,7 +301,8 @@ async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -
                 reason = describe_bind_error(error)
                 logger.warning("port %d cannot be used (%s); choose another --probe-port", port, reason)
             else:
-                app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
+                app = web.Application(middlewares=[error_middleware])
+                refusals = RefusalLog(time.monotonic)
                 app.add_routes(build_route_defs(handlers))
                 runner = create_limited_runner(app, MONITORING_LIMITS, refusals)
                 await runner.setup()

@@ -13,7 +13,7 @@ from ringrift_core.config.address_parsing import is_loopback_host, parse_network
 from ringrift_core.config.environment import ConfigError, cache_dir, format_for_message
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
-WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about this many busy
+WORKERS_USUAL_MAX = 8  # limit without --workers; the single HTTP process keeps about this many busy
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +27,8 @@ class ServeOptions:
     device: str
     tokens: Path | None
     public: bool
-    open_max: int  # requests of a caller
-    per_s: float | None  # requests of a caller
+    open_max: int  # concurrent requests per caller
+    per_s: float | None  # requests per second and caller
     origins: tuple[str, ...]
     tls: tuple[Path, Path] | None  # certificate and key
     probe_port: int | None = None
@@ -58,7 +58,9 @@ class ServeOptions:
     @property
     def node_urls(self) -> list[URL]:
         """The nodes to follow; none if a folder is followed, or nothing."""
-        return [_parse_node_url(it) for it in self.follow] if any("://" in it for it in self.follow) else []
+        if not any("://" in source for source in self.follow):
+            return []
+        return [_parse_node_url(source) for source in self.follow]
 
     @property
     def cache_folder(self) -> Path:
@@ -83,11 +85,11 @@ def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
 
 
 def _parse_node_url(text: str) -> URL:
-    wrong = ConfigError(f"--follow {format_for_message(text)} is not the URL of a node, such as http://gpu-1:8770")
+    error = ConfigError(f"--follow {format_for_message(text)} is not the URL of a node, such as http://gpu-1:8770")
     try:
         url = URL(text)
     except ValueError:
-        raise wrong from None
+        raise error from None
     if url.scheme not in {"http", "https"} or not url.host or url.user or url.path not in {"", "/"}:
-        raise wrong
+        raise error
     return url.origin()

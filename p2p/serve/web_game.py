@@ -37,7 +37,8 @@ from ringrift_core.serving.web_game.worker_protocol import (
 )
 
 UPLOAD_S = 30.0  # the game's limit for a whole request
-UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX  # being received at once; a game server sends up to 16 requests
+# limit on the bytes being received at once; a game server sends up to 16 requests
+UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX
 WARNINGS_BURST = 5
 WARNINGS_PER_S = 1 / 60
 UNSUPPORTED = {  # by the start of the path
@@ -53,7 +54,7 @@ logger = logging.getLogger(__name__)
 
 
 class WebGameApi:
-    """Its handlers read their own bodies, which are much larger than those of other routes."""
+    """The handlers of the web game. They read their own bodies, which are much larger than on other routes."""
 
     def __init__(
         self, workers: MoveWorkerPool, champions: ChampionProvider, metrics: ServeMetrics, clock: Callable[[], float]
@@ -77,7 +78,10 @@ class WebGameApi:
         }
 
     async def _handle_move(self, request: web.Request) -> web.Response:
-        """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
+        """Choose a move for the web game.
+
+        An unplayable position gets a null move, because five errors in a row would stop the requests of all games.
+        """
         start = time.monotonic()
         body = await self._parse_body(request, request_schemas.WebMoveRequest)
         tier = LADDER[body.difficulty]
@@ -88,10 +92,12 @@ class WebGameApi:
             task = ChooseMove(net, start + tier.think_time_ms / 1000, body)
             result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
-            result, detail = WebTaskResult(), str(error)
+            result = WebTaskResult()
+            detail = str(error)
             self._metrics.count_unplayable_position()
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
+
         response = responses.build_move_response(body, result, net, time.monotonic() - start)
         return _json_response(response | {"detail": detail})
 
@@ -140,7 +146,7 @@ class WebGameApi:
     async def _run_on_worker(
         self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None
     ) -> WebTaskResult:
-        """The result from a worker; InvalidArgumentError if it cannot handle the position."""
+        """Run a task on a worker and return its result. Raises InvalidArgumentError if it refuses the position."""
         content = msgspec.json.encode(task)
         async with cancel_on_disconnect(request):
             response = await self._workers.request("web_game", content, champion and champion.file, hash(state.id))
@@ -152,12 +158,15 @@ class WebGameApi:
         size = bytes_max if request.content_length is None else request.content_length
         if size > bytes_max:
             raise RequestError(f"the request body exceeds the limit of {bytes_max / (1 << 20):g} MiB", 413)
-        reserved = size if size > GAME_BYTES_MAX else 0
-        if self._uploads_bytes + reserved > UPLOADS_BYTES_MAX:
+
+        # Only large bodies count towards the shared limit.
+        reserved_bytes = size if size > GAME_BYTES_MAX else 0
+        if self._uploads_bytes + reserved_bytes > UPLOADS_BYTES_MAX:
             raise BusyError("the server is receiving too many large requests; try again")
-        if reserved and request.content_length:
+        if reserved_bytes and request.content_length:
             enlarge_read_buffer(request.transport)
-        self._uploads_bytes += reserved
+
+        self._uploads_bytes += reserved_bytes
         try:
             # The clone holds the body, so it is freed before the search begins.
             content = await read_body(request.clone(client_max_size=bytes_max + 1), UPLOAD_S, bytes_max)
@@ -167,14 +176,14 @@ class WebGameApi:
         except (msgspec.DecodeError, UnicodeError, RecursionError):
             raise RequestError("the request body is not valid JSON") from None
         finally:
-            self._uploads_bytes -= reserved
+            self._uploads_bytes -= reserved_bytes
 
     def _now_iso(self) -> str:
         return datetime.fromtimestamp(self._clock(), UTC).isoformat(timespec="milliseconds")
 
 
 def reject_unsupported_route(path: str) -> None:
-    """RequestError with status 501 for a route of the game's original service that this server does not offer."""
+    """Raise RequestError with status 501 for a route of the original service that this server does not offer."""
     for prefix, message in UNSUPPORTED.items():
         if f"{path}/".startswith(f"{prefix}/"):
             raise RequestError(message, 501, code="not_implemented")

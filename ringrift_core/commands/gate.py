@@ -20,6 +20,7 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
     level = ci.GateThoroughness(mode)
     if output is not None:
         make_writable_folder(output.parent)
+
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
@@ -29,6 +30,7 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
         defaults = ci.CI_GAMES if level is ci.GateThoroughness.CI else ci.NIGHTLY_GAMES
         names = (game,) if game else defaults
         matches = [match for name in names for match in ci.built_in_match_specs(ConfigKey.parse(name), level)]
+
     with progress_display() as line:
         report = ci.run_gate(matches, level, seed, agent, line.show)
     if output is not None:
@@ -39,7 +41,7 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
 
 
 def format_gate_report(report: ci.GateReport) -> str:
-    """One line per match, and the verdict."""
+    """Format the report as one line per match, followed by the verdict."""
     lines = []
     for match in report.matches:
         condition = "proven above" if match.require_significance else "at least"

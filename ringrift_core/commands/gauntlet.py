@@ -51,10 +51,14 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     runner = GameGauntlet(key, replace(settings, book=BOOK_BY_SEARCH[candidate.identity.search]), arguments.out)
     champion = agent(arguments.champion) if arguments.champion else None
     opponents = gauntlet_opponents(key, champion, [agent(text) for text in arguments.anchors])
+
     with progress_display() as line:
         try:
             result = runner.run(
-                candidate, opponents, datetime.now(UTC), lambda it: line.show(format_progress(arguments.candidate, it))
+                candidate,
+                opponents,
+                datetime.now(UTC),
+                lambda progress: line.show(format_progress(arguments.candidate, progress)),
             )
         except KeyboardInterrupt:
             line.print_warning("stopped without a result; finished matches are saved")
@@ -88,13 +92,13 @@ def format_progress(candidate: str, progress: MatchupProgress) -> str:
 
 
 def format_result_table(result: GauntletResult) -> str:
-    """One line per matchup, and the verdict."""
+    """Format the result as one line per matchup, followed by the verdict."""
     lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", TABLE_HEADER]
-    for it in result.rows:
-        low, high = Sprt(it.h0, it.h1, it.alpha, it.beta).bounds
+    for row in result.rows:
+        low, high = Sprt(row.h0, row.h1, row.alpha, row.beta).bounds
         lines.append(
-            f"{it.opponent:10} {it.agent.name[:28]:28} {it.games:5} {it.wins:5} {it.share:6.1%}  "
-            f"{f'{it.low:.1%}-{it.high:.1%}':14} {it.h0:6.1%} {it.h1:6.1%} {it.llr:6.2f}  "
-            f"{f'{low:.2f} .. {high:.2f}':14} {it.outcome}"
+            f"{row.opponent:10} {row.agent.name[:28]:28} {row.games:5} {row.wins:5} {row.share:6.1%}  "
+            f"{f'{row.low:.1%}-{row.high:.1%}':14} {row.h0:6.1%} {row.h1:6.1%} {row.llr:6.2f}  "
+            f"{f'{low:.2f} .. {high:.2f}':14} {row.outcome}"
         )
     return "\n".join([*lines, f"{result.verdict}: {result.reason}"])

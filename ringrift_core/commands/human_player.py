@@ -23,8 +23,8 @@ from ringrift_core.text_normalization import normalize_keyword
 UNDO = "undo"
 RESIGN = "resign"
 SEAT_STYLES = {seat: f"bold {style.fill}" for seat, style in SEAT_COLOURS.items()}
-LISTED_PLIES_MAX = 40  # legal plies in one list
-MENU_MAX = 12  # legal plies that are listed by default
+LISTED_PLIES_MAX = 40  # longest list of legal plies that is printed
+MENU_MAX = 12  # the legal plies are listed unasked if there are at most this many
 HELP = """\
 Type a number from the list, a move in notation, or just some of its cells:
   0,0 2      place 2 rings on 0,0
@@ -62,6 +62,7 @@ class HumanPlayer:
         self._menu = ()
         options = self._build_ply_menu(game, plies) if len(plies) <= MENU_MAX else _input_instructions(plies)
         print_wrapped(self._console, options)
+
         while (line := self.prompt_line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
             if normalize_keyword(line) in {UNDO, RESIGN}:
                 return normalize_keyword(line)
@@ -73,7 +74,7 @@ class HumanPlayer:
         return None
 
     def prompt_line(self, prompt: str) -> str | None:
-        """What the person types; None if that ends the session."""
+        """Read a line from the person. Return None if they quit or the input ends."""
         try:
             line = self._read(prompt).strip()
         except (EOFError, KeyboardInterrupt):
@@ -110,12 +111,11 @@ class HumanPlayer:
                 case "hint":
                     return hint or compute_hint(game, self._engine, EXPERT).says
                 case "svg" | "save":
-                    return save_record_or_svg(
-                        Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game
-                    )
+                    default_name = "game.svg" if command == "svg" else "game.json"
+                    return save_record_or_svg(Path(rest or default_name), command, game)
             if command.lstrip("-")[:1].isdigit():
                 return f"No legal move matches {line!r}. Type ? to see the rule and the legal moves."
-            game.play(line)
+            game.play(line)  # raises a RulesError that explains why the ply is illegal
         except (RulesError, StorageError) as error:
             return str(error)
         raise AssertionError("a ply that is not in the legal list was played")
@@ -133,11 +133,12 @@ def explain_phase(game: Game, prefix: str) -> str:
         if matches := [ply for ply in plies if ply.startswith(prefix)]:
             return "\n".join(matches[:LISTED_PLIES_MAX]) + _truncation_note(matches)
         return f"no legal move begins with {prefix!r}"
+
     kinds = []
     for letter in legal_ply_prefixes(plies):
-        of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
-        examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
-        kinds.append(f"  {letter:4}{PLY_MEANINGS[letter]} ({len(of_kind)}): {examples}")
+        kind_plies = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
+        examples = "; ".join(kind_plies[:4]) + ("; ..." if len(kind_plies) > 4 else "")
+        kinds.append(f"  {letter:4}{PLY_MEANINGS[letter]} ({len(kind_plies)}): {examples}")
     return "\n".join([_format_rules(lessons_for_plies(plies)), *kinds, f"Board: {LEGEND}", HELP])
 
 
@@ -146,12 +147,14 @@ def show_board(console: Console, game: Game) -> None:
     view = game.view()
     cell_width = fit_cell_width(view, console.width) if console.is_terminal else CELL_WIDTH
     text = Text(render_text_board(view, named=True, cell_width=cell_width))
+
     text.highlight_regex(r"-?\d+,-?\d+", "dim")
     for seat, style in SEAT_STYLES.items():
         text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)
         text.highlight_regex(rf"seat {seat} .*", style.removeprefix("bold "))
     if cell_width < CELL_WIDTH:
-        text.highlight_regex(r"(?m)^ +(-?\d+ +)+-?\d+ *$", "not bold dim default")  # lines of x, which look like rings
+        # Lines of x coordinates look like rings, so their colour is reset.
+        text.highlight_regex(r"(?m)^ +(-?\d+ +)+-?\d+ *$", "not bold dim default")
     console.print()
     console.print(text, soft_wrap=not console.is_terminal)
 
@@ -169,9 +172,11 @@ def save_record_or_svg(path: Path, kind: str, game: Game) -> str:
 
 def _input_instructions(plies: Sequence[str]) -> str:
     letters = legal_ply_prefixes(plies)
-    how = "a cell and the number of rings, such as 0,0 2" if "P" in letters else "the cell to move from or to, or both"
+    instruction = (
+        "a cell and the number of rings, such as 0,0 2" if "P" in letters else "the cell to move from or to, or both"
+    )
     passes = "".join(f"; {letter} to {PLY_MEANINGS[letter]}" for letter in letters if letter in plies)
-    return f"Type {how}{passes}; ? for help."
+    return f"Type {instruction}{passes}; ? for help."
 
 
 def _format_rules(lessons: Iterable[Lesson]) -> str:

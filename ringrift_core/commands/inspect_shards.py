@@ -38,8 +38,9 @@ def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_jso
     if as_json:
         write(json.dumps({"shards": rows, "leftovers": unfinished}))
         return
-    good = [row for row in rows if "error" not in row]
-    cells = [[str(row[column])[:NAME_WIDTH_MAX] for column in COLUMNS] for row in good]
+
+    valid_rows = [row for row in rows if "error" not in row]
+    cells = [[str(row[column])[:NAME_WIDTH_MAX] for column in COLUMNS] for row in valid_rows]
     widths = [max(map(len, column)) for column in zip(COLUMNS, *cells, strict=True)]
     for line in [list(COLUMNS), *cells]:
         write("  ".join(text.ljust(width) for text, width in zip(line, widths, strict=True)).rstrip())
@@ -48,7 +49,10 @@ def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_jso
             write(f"{row['name']}  BAD: {row['error']}")
     for path in unfinished:
         write(f"{path}: left over from a killed process")
-    write(f"shards={len(good)} games={sum(row['games'] for row in good)} samples={sum(row['samples'] for row in good)}")
+    write(
+        f"shards={len(valid_rows)} games={sum(row['games'] for row in valid_rows)} "
+        f"samples={sum(row['samples'] for row in valid_rows)}"
+    )
 
 
 def _listing_row(path: Path) -> dict[str, Any]:
@@ -79,18 +83,22 @@ def _manifest_to_dict(manifest: ShardManifest) -> dict[str, Any]:
 
 
 def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, as_json: bool) -> int:
-    """Check folders and files, with `move` put bad shards into quarantine, and return the exit code."""
+    """Check shard files and folders, and return the exit code. With `move`, bad shards are quarantined."""
     checks = [_check_shard_or_folder(path, now_s) for path in paths]
     verdicts = [verdict for check in checks for verdict in check.verdicts]
     if not verdicts:
         reject_original_data(paths)
         raise StorageError(f"no shard in {', '.join(map(str, paths))}")
-    moved = {}
+
+    quarantine_paths = {}
     for verdict in verdicts:
         if move and verdict.fault is not None and not verdict.is_unreadable:
-            moved[verdict.path] = str(shard_check.quarantine_shard(verdict.path, verdict.reason))
+            quarantine_paths[verdict.path] = str(shard_check.quarantine_shard(verdict.path, verdict.reason))
+
     report = {
-        "shards": [{**_verdict_to_dict(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],
+        "shards": [
+            {**_verdict_to_dict(verdict), "quarantined": quarantine_paths.get(verdict.path)} for verdict in verdicts
+        ],
         "leftovers": [str(path) for check in checks for path in check.leftovers],
         "wrong": sum(verdict.fault is not None for verdict in verdicts),
     }
@@ -129,8 +137,8 @@ def _print_check_report(report: dict[str, Any], write: Write) -> None:
             if shard["quarantined"]:
                 write(f"  moved to {shard['quarantined']}")
             continue
-        known = f", {shard['known_games']} of them in other shards too" if shard["known_games"] else ""
-        write(f"ok {shard['path']}: {shard['games']} games{known}, {shard['samples']} samples")
+        duplicates_note = f", {shard['known_games']} of them in other shards too" if shard["known_games"] else ""
+        write(f"ok {shard['path']}: {shard['games']} games{duplicates_note}, {shard['samples']} samples")
         games += shard["games"]
     for path in report["leftovers"]:
         write(f"{path}: left over from a killed process; it is not used and can be deleted")
@@ -150,7 +158,7 @@ class DecisionDetails:
     id: int
     flags: list[str]
     targets: list[tuple[int, float]]  # [[id, probability]], the largest first
-    plies: list[str]  # played by it and by the forced decisions after it
+    plies: list[str]  # the plies of this choice and of the forced decisions after it
 
 
 def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -> None:
@@ -162,7 +170,8 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         return
     if not 0 <= number < len(shard):
         raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
-    game, before, choices = _replay_decisions(shard, number)
+
+    game, forced_plies, choices = _replay_decisions(shard, number)
     assert game.outcome is not None
     fields = {
         "shard": shard.manifest.stem,
@@ -171,7 +180,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         "config_key": str(game.config_key),
         "players": [shard.manifest.header.players[i].name for i in shard.columns.players[number]],
         "seed": int(shard.columns.seeds[number]),
-        "forced_before": before,
+        "forced_before": forced_plies,
         "choices": [asdict(choice) for choice in choices],
         "outcome": asdict(game.outcome),
         "hash": f"{game.hash():016x}",
@@ -180,23 +189,27 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
 
 
 def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[DecisionDetails]]:
-    """The game played to its end, the plies before its first choice, and its choices."""
+    """Replay a game of a shard. Return the finished game, the plies before its first choice, and its choices."""
     samples = shard.samples(number, number + 1)
     sample_at = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
     offsets = shard.replayer().choice_offsets
-    played = slice(offsets[number], offsets[number + 1])
+    choice_range = slice(offsets[number], offsets[number + 1])
     header = shard.manifest.header
     game = Game.start(header.config_key, swap=header.swap)
     game.advance()
-    before = game.plies
+    forced_plies = game.plies
+
     choices = []
-    decisions = zip(shard.columns.choices[played].tolist(), shard.columns.flags[played].tolist(), strict=True)
+    decisions = zip(
+        shard.columns.choices[choice_range].tolist(), shard.columns.flags[choice_range].tolist(), strict=True
+    )
     for choice, (action, flags) in enumerate(decisions):
         seat = game.player
         agent = game.agent_of_seat[game.player - 1]
-        plies = len(game.plies)
+        first_ply = len(game.plies)
         game.decide(action)
         game.advance()
+
         targets = []
         if choice in sample_at:
             offset = samples.legal.offsets[sample_at[choice]]
@@ -205,8 +218,8 @@ def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[
             best = np.argsort(-policy, kind="stable")[:BEST_SHOWN]
             targets = [(int(ids[i]), round(float(policy[i]), 4)) for i in best]
         names = [name for bit, name in FLAG_NAMES.items() if flags & bit]
-        choices.append(DecisionDetails(choice, seat, agent, action, names, targets, game.plies[plies:]))
-    return game, before, choices
+        choices.append(DecisionDetails(choice, seat, agent, action, names, targets, game.plies[first_ply:]))
+    return game, forced_plies, choices
 
 
 def _format_game(fields: dict[str, Any]) -> str:

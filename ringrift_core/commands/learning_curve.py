@@ -11,7 +11,10 @@ from ringrift_core.storage import make_folder, write_atomic
 
 
 def show_learning_curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
-    """The points of the curve as text or JSON; `svg` is a path to write the picture to, or "-" to return it instead."""
+    """Return the learning curve as text or JSON.
+
+    If `svg` is a path, a picture is written there too. If it is "-", the picture is returned instead.
+    """
     curve = build_learning_curve(tally_match_files(results, None if game is None else ConfigKey.parse_typed(game)))
     if svg == "-":
         return render_curve_svg(curve)

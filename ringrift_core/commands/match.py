@@ -24,6 +24,7 @@ def run_match_command(game: str, agents: str, games: int, seed: int, *, as_json:
         seats = f"2 to {key.players}" if key.players > 2 else "two"
         raise InvalidArgumentError(f"a match of {key} needs {seats} agents, not {len(names)}")
     names += names[-1:] * (key.players - len(names))
+
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYER_SEED_SALT]).spawn(len(names)))
     players = [build_player(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
     openings, _ = choose_openings(key, games, seed)
@@ -43,13 +44,13 @@ def result_to_dict(result: MatchResult, names: list[str]) -> dict[str, object]:
 
 
 def format_result(result: MatchResult, names: list[str]) -> str:
-    """One line per player, and the verdict on the first."""
+    """Format the result as one line per player, followed by the verdict on the first player."""
     lines = [f"{result.key}, {len(result.games)} games; each opening is played once per seat rotation"]
     for number, name in enumerate(names):
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")
-    base = names[1] if len(set(names[1:])) == 1 else "its average opponent"
-    return "\n".join([*lines, compare_players(result.blocks()).describe(names[0], base)])
+    opponent = names[1] if len(set(names[1:])) == 1 else "its average opponent"
+    return "\n".join([*lines, compare_players(result.blocks()).describe(names[0], opponent)])
 
 
 def _win_rate_interval(result: MatchResult, number: int) -> dict[str, float]:

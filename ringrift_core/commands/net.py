@@ -31,6 +31,7 @@ def create_net_file(
     key = ConfigKey.parse(game)
     if path.exists():
         raise StorageError(f"{path} already exists; choose another name")
+
     torch.manual_seed(seed)
     source = None if start is None else load_checkpoint(net_file_path(start, key))
     if source is None:
@@ -42,6 +43,7 @@ def create_net_file(
     else:
         net = upgrade_net_version(adapt_net_to_game(source.net, key), version or 1)
         net = grow_net(net, normalize_keyword(size)) if size else net
+
     metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),

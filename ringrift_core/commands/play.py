@@ -64,6 +64,7 @@ class TerminalGame:
                 f"To win, eliminate {limits.eliminated} rings, or own at least {limits.territory} cells and more than "
                 "all your opponents together. New to the game? Type rules, or run: ringrift learn",
             )
+
         while not self.game.over:
             self._play_forced_plies()
             if self.game.over:
@@ -80,6 +81,7 @@ class TerminalGame:
             if choice == UNDO:
                 self._undo()
                 continue
+
             before = self.game.row
             self.game.play(choice)
             print_wrapped(self.console, f"Seat {seat} {narrate_ply(self.game.board, choice, before, self.game.row)}.")
@@ -92,19 +94,22 @@ class TerminalGame:
     def _play_forced_plies(self) -> None:
         """Play the forced plies; those that change nothing share a line."""
         game = self.game
-        passed = []
-        while len(game.legal_decisions()) == 1 and len(legal := game.legal_plies()) == 1:
+        passes = []
+        while len(game.legal_decisions()) == 1:
+            legal = game.legal_plies()
+            if len(legal) != 1:
+                break
             (text,) = legal
             seat = game.player
             before = game.row
             game.play(text)
             if text in PASSES:
-                passed.append(f"{PASSES[text]} ({text})")
+                passes.append(f"{PASSES[text]} ({text})")
             else:
                 narration = narrate_ply(game.board, text, before, game.row)
                 print_wrapped(self.console, f"Seat {seat} {narration} (the only legal move).")
-        if passed:
-            print_wrapped(self.console, f"      automatic: {'; '.join(passed)}", "dim")
+        if passes:
+            print_wrapped(self.console, f"      automatic: {'; '.join(passes)}", "dim")
 
     def _undo(self) -> None:
         """Go back to the last position in which a person had a choice."""
@@ -119,9 +124,9 @@ class TerminalGame:
         assert outcome is not None
         show_board(self.console, self.game)
         people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, HumanPlayer)]
-        who = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
+        headline = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
         places = "" if len(self.agents) == 2 else f" Places: {', '.join(_format_ranking(outcome.ranks))}."
-        summary = f"{who} {describe_victory(self.game)}, after {self.game.turn} turns.{places}"
+        summary = f"{headline} {describe_victory(self.game)}, after {self.game.turn} turns.{places}"
         self.console.print(summary, soft_wrap=True)
 
 
@@ -137,11 +142,11 @@ def make_agents(
     """Build the named agents, people and computer players; random players fill the remaining seats."""
     if len(names) > key.players:
         raise InvalidArgumentError(f"too many agents ({len(names)}) for a game with {key.players} seats")
-    chosen = names + ["random"] * (key.players - len(names))
+    seat_names = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [
         HumanPlayer(console, read) if name == "human" else ComputerPlayerAdapter(build_player(name, key, rng))
-        for name, rng in zip(chosen, rngs, strict=True)
+        for name, rng in zip(seat_names, rngs, strict=True)
     ]
 
 

@@ -34,7 +34,7 @@ class WorkerReportAggregator:
 
     latest: dict[int, dict[str, Any]] = field(default_factory=dict)
     started: float = field(default_factory=perf_counter)
-    devices: set[str] = field(default_factory=set)  # on which nets have run
+    devices: set[str] = field(default_factory=set)  # the devices on which nets have run
 
     def record_report(self, number: int, report: dict[str, Any]) -> None:
         """Store a report of worker `number`."""
@@ -57,7 +57,7 @@ class WorkerReportAggregator:
 
 
 def split_among_processes(spec: SelfplaySpec, processes: int) -> list[SelfplaySpec]:
-    """The spec divided among processes: process p plays the games p, p + processes, ..."""
+    """Divide a spec among processes, so that process p plays the games p, p + processes, and so on."""
     count = min(processes, spec.games) if spec.games else processes
     parts = []
     for number in range(count):
@@ -83,16 +83,19 @@ def run_selfplay_command(
         raise InvalidArgumentError(format_validation_error(error)) from None
     device = device if CUDA_DEVICE.fullmatch(device) else spec.device
     key = ConfigKey.parse(spec.game)
-    # refuse bad names before anything starts, and tune nets before the workers compete for the cores
+
+    # Refuse bad names before anything starts, and tune nets before the workers compete for the cores.
     evaluators = [
         load_evaluator(name, key, device=device, deterministic=spec.deterministic)
         for name in (spec.model, *(opponent.model for opponent in spec.opponents))
     ]
     make_writable_folder(spec.out)
-    default = 1 if spec.deterministic else usable_cores()
-    gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
+    default_processes = 1 if spec.deterministic else usable_cores()
+    uses_net = any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators)
+    gpus = worker_gpus(device) if uses_net else ()
     del evaluators  # the workers need the memory
-    workers = WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus)
+
+    workers = WorkerProcesses(split_among_processes(spec, processes or default_processes), gpus=gpus)
     totals = WorkerReportAggregator()
     with progress_display() as line:
 
@@ -101,6 +104,7 @@ def run_selfplay_command(
             line.show(format_progress(totals.combined_report(), spec))
 
         workers.run(show)
+
     result = {
         "game": spec.game,
         "model": spec.model,
@@ -129,9 +133,9 @@ def parse_opponent(text: str) -> OpponentSpec:
 
 def format_progress(sums: dict[str, Any], spec: SelfplaySpec) -> str:
     """Describe the progress of a run in one line."""
-    of = f" of {spec.games}" if spec.games else ""
+    goal = f" of {spec.games}" if spec.games else ""
     return (
-        f"{spec.game}: {sums['games']}{of} games, {sums['decisions']} decisions, {sums['judged_per_s']:.0f} "
+        f"{spec.game}: {sums['games']}{goal} games, {sums['decisions']} decisions, {sums['judged_per_s']:.0f} "
         f"positions/s, {sums['written_games']} games in {sums['shards']} shards, {sums['seconds']:.0f} s"
     )
 

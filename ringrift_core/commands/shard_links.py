@@ -10,7 +10,7 @@ from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
 from ringrift_core.storage import copy_atomic, make_folder
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, WINDOW_FILE
 
-SNAPSHOT = "shard-snapshot"  # in the run's folder
+SNAPSHOT = "shard-snapshot"  # subfolder of the run's folder that holds the links
 
 
 @contextmanager
@@ -35,7 +35,7 @@ def hardlink_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], 
 
 
 def _link_or_copy(source: Path, folder: Path) -> bool:
-    """False if the source has vanished."""
+    """Hard-link a file into a folder, or copy it if that fails. Return False if the source has vanished."""
     target = folder / source.name
     try:
         target.hardlink_to(source)

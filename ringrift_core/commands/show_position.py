@@ -13,7 +13,10 @@ MATCH_FORMAT = "ringrift.match/1"
 
 
 def show_position(target: str, svg: str | None) -> str:
-    """The position FILE[:GAME[:PLY]] as text; with `svg`, write a picture there instead ("-": return it)."""
+    """Return the position FILE[:GAME[:PLY]] as text.
+
+    If `svg` is a path, a picture is written there instead. If it is "-", the picture is returned.
+    """
     path, game_id, ply = parse_position_target(target)
     game = Game.from_json(find_game_record(path, game_id), plies=ply)
     if svg is None:
@@ -22,6 +25,7 @@ def show_position(target: str, svg: str | None) -> str:
         if game.outcome:
             status = f"{game.config_key}: seat {game.outcome.winner} won by {game.outcome.reason}\n"
         return f"{status}{last}\n{game.text()}"
+
     picture = game.svg()
     if svg == "-":
         return picture
@@ -37,12 +41,13 @@ def show_position(target: str, svg: str | None) -> str:
 def parse_position_target(target: str) -> tuple[Path, str | None, int | None]:
     """Split FILE[:GAME[:PLY]]; a colon in the name of an existing file is part of the name."""
     parts = target.split(":")
-    for used in range(len(parts), 0, -1):
-        path = Path(":".join(parts[:used]))
-        rest = parts[used:]
+    for path_length in range(len(parts), 0, -1):
+        path = Path(":".join(parts[:path_length]))
+        rest = parts[path_length:]
         if path.is_file() and len(rest) <= 2:
             ply = _parse_ply_number(rest[1]) if len(rest) > 1 else None
-            return path, rest[0] or None if rest else None, ply
+            game_id = rest[0] if rest else ""
+            return path, game_id or None, ply
     raise StorageError(f"{target}: this file does not exist (use FILE, FILE:GAME or FILE:GAME:PLY)")
 
 
@@ -53,7 +58,10 @@ def _parse_ply_number(text: str) -> int:
 
 
 def find_game_record(path: Path, game_id: str | None) -> GameRecord:
-    """The game of a file with this id (in a match: number), or its first; StorageError lists the ids otherwise."""
+    """Return the game with this id from a file, or its first game if `game_id` is None.
+
+    In a match, the id is the game's number. Raises StorageError if the file has no such game.
+    """
     ids = []
     for _, record in read_records(path):
         if record.get("form") == MATCH_FORMAT:
@@ -70,7 +78,7 @@ def find_game_record(path: Path, game_id: str | None) -> GameRecord:
 
 
 def load_recorded_game(path: Path) -> GameRecord:
-    """The game of a file with search data; StorageError when it cannot be played."""
+    """Load a game that was recorded with search data. Raises StorageError if it cannot be replayed."""
     game = read_game(path)
     replay = GameReplay(game.config_key)
     replay.replay_decisions(game.choices, {}, complete=False)
@@ -82,10 +90,10 @@ def load_match_game(path: Path, game: str) -> GameRecord:
     match = read_match(path)
     if not (game.isdecimal() and len(game) < 10) or int(game) >= len(match.games):
         raise StorageError(f"{path} has no game {game!r}; its {len(match.games)} games are numbered from 0")
-    played = Game.start(match.config_key)
+    replay = Game.start(match.config_key)
     try:
         for decision in match.games[int(game)].decisions:
-            played.decide(decision)
+            replay.decide(decision)
     except RulesError as error:
         raise StorageError(f"{path}: cannot replay game {game}: {error}") from None
-    return played.to_json(game)
+    return replay.to_json(game)

@@ -41,8 +41,9 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
     key = ConfigKey.parse(arguments.game)
     names = [*(parse_agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
     search = 1 if arguments.needs_format_1 else NEWEST_SEARCH
+
     entrants: dict[str, Agent] = {}
-    typed: dict[str, str] = {}
+    typed_names: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
         agent = load_agent(name, key, search=search)
         if arguments.needs_format_1 and not fits_v1_format([agent.identity]):
@@ -52,23 +53,27 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
             )
         if agent.identity.id not in entrants:
             entrants[agent.identity.id] = agent
-            typed[agent.identity.id] = name
+            typed_names[agent.identity.id] = name
         elif name in names:
             first = replace_unprintable(entrants[agent.identity.id].identity.name)
             report(f"{name} is the same agent as {first}, so it plays only once")
+
     tournament = TournamentSpec(
-        key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed, BOOK_BY_SEARCH[search]
+        key, _disambiguate_names(entrants, typed_names), arguments.games, arguments.seed, BOOK_BY_SEARCH[search]
     )
     play_tournament(tournament, out, lambda: datetime.now(UTC), report)
 
 
-def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> list[Agent]:
-    """Agents that share a name, as all nets of `ringrift train` do, are named as they were typed; both are by id."""
+def _disambiguate_names(entrants: dict[str, Agent], typed_names: dict[str, str]) -> list[Agent]:
+    """Rename agents that share a name, as all nets of `ringrift train` do, to what the user typed.
+
+    Both mappings are keyed by the agent's id.
+    """
     counts = Counter(agent.identity.name for agent in entrants.values())
     agents = dict(entrants)
     for key, agent in entrants.items():
         if counts[agent.identity.name] > 1:
-            name = replace_unprintable(typed[key])[-leaderboard.NAME_COLUMNS_MAX :]
+            name = replace_unprintable(typed_names[key])[-leaderboard.NAME_COLUMNS_MAX :]
             agents[key] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
     return list(agents.values())
 
@@ -78,9 +83,10 @@ def champion_and_newest_nets(models: Path, game: str) -> tuple[str, ...]:
     registry = ModelRegistry(models)
     key = ConfigKey.parse(game)
     champion = registry.production(key)
-    others = [it for it in registry.versions(key) if champion is None or it.sha256 != champion.sha256]
-    chosen = [*([] if champion is None else [champion]), *others[-NEWEST_NETS:]]
-    return tuple(str(registry.files.blob_path(it.sha256)) for it in chosen)
+    champion_digests = [] if champion is None else [champion.sha256]
+    other_digests = [version.sha256 for version in registry.versions(key) if version.sha256 not in champion_digests]
+    digests = champion_digests + other_digests[-NEWEST_NETS:]
+    return tuple(str(registry.files.blob_path(digest)) for digest in digests)
 
 
 def format_standings(game: str, out: Path, *, as_json: bool) -> str:

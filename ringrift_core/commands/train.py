@@ -18,7 +18,7 @@ from ringrift_core.system.resources import usable_cores
 from ringrift_core.training.run_files.run_folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
-THREADS_MAX = 256  # of a spec
+THREADS_MAX = 256  # the most threads that a TrainingSpec accepts
 _SAME_NAMES = (*Hyperparameters.model_fields, "size", "net_version", "steps", "save_every", "precision")
 # The fields of a spec, by the name of the setting in the section `training`
 SPEC_FIELDS = {name: name for name in _SAME_NAMES} | {"batch_size": "batch", "ema_decay": "ema"}
@@ -30,8 +30,9 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
     if seed is None:
         seed = previous.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": expand_shard_folders(options["data"], str(options["game"]))}
-    options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
-    # a run that is continued keeps what the command does not set, even if the defaults have changed
+    options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec counts all processes' threads
+
+    # A resumed run keeps the values that the command does not set, even if the defaults have changed.
     unset = previous.keys() - options
     inherited = {name: previous[name] for name in ("ema", *Hyperparameters.model_fields) if name in unset}
     try:
@@ -40,6 +41,7 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
         raise InvalidArgumentError(format_validation_error(error)) from None
     if processes > 1 and spec.batch % processes:
         raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {processes} processes")
+
     workers = WorkerProcesses([spec], JOB_ARGUMENTS if processes == 1 else [*JOB_ARGUMENTS, f"--processes={processes}"])
     reports: dict[str, dict[str, Any]] = {}
     with progress_display() as line:
@@ -52,6 +54,7 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
             line.show(format_progress(spec, reports))
 
         workers.run(show)
+
     result = {"game": spec.game, "seed": spec.seed, "out": str(spec.out), "window": reports.get("window")}
     result |= reports.get("done") or reports.get("stopped") or {}
     print(json.dumps(result) if as_json else format_summary(result))
@@ -73,12 +76,20 @@ def parse_training_overrides(assignments: Sequence[str]) -> dict[str, Any]:
 
 
 def expand_shard_folders(folders: Sequence[Path], game: str) -> tuple[Path, ...]:
-    """The folders, and the one of this game in those that have one for each game, as a node's `data/shards` has."""
-    return tuple(it for folder in folders for it in (folder, folder / game) if it == folder or it.is_dir())
+    """Return the folders, each followed by its subfolder for this game if it has one, as `data/shards` does."""
+    expanded_folders = []
+    for folder in folders:
+        expanded_folders.append(folder)
+        if (folder / game).is_dir():
+            expanded_folders.append(folder / game)
+    return tuple(expanded_folders)
 
 
 def default_threads(processes: int) -> int:
-    """Half of the cores, divided among processes: one thread that waits for a busy core delays all others."""
+    """Return the default threads per process.
+
+    Only half of the cores are used, because one thread that waits for a busy core delays all others.
+    """
     return max(1, usable_cores() // (2 * processes))
 
 

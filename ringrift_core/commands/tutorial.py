@@ -37,14 +37,15 @@ def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
     attempt = LessonAttempt(lesson)
     while attempt.verdict != "solved":
         game = attempt.replay.game
-        played = len(attempt.replay.plies)
+        first_ply = len(attempt.replay.plies)
         hint = f"In one solution, seat 1 {describe_ply(game.board, game.row, attempt.solutions[0])}."
         choice = learner.choose(game, attempt.feedback_text, hint)
         if choice is None or choice == RESIGN:
             return False
+
         if choice != UNDO:
             attempt.play(choice)
-        for ply in attempt.replay.plies[played:]:
+        for ply in attempt.replay.plies[first_ply:]:
             if ply.text not in PASSES:
                 print_wrapped(console, f"Seat {ply.seat} {ply.says}.")
         if attempt.verdict == "wrong":

@@ -19,7 +19,7 @@ from ringrift_core.config.environment import copy_environment, visible_gpus
 from ringrift_core.errors import RingriftError
 
 CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
-SIGNAL_EXIT_BASE = 128  # plus the number of the signal: the usual exit code of a command that a signal ended
+SIGNAL_EXIT_BASE = 128  # a command that a signal ends exits with this plus the signal's number
 STOP_TIMEOUT_S = 60.0  # how long a worker may take to write what it has finished
 JOB_ARGUMENTS = ["-m", "ringrift_core.jobs"]
 OnReport = Callable[[int, dict[str, Any]], None]
@@ -43,7 +43,11 @@ class WorkerProcesses:
     def __init__(
         self, specs: Sequence[BaseModel], arguments: Sequence[str] = JOB_ARGUMENTS, gpus: Sequence[str] = ()
     ) -> None:
-        """`arguments` go to Python before the spec's path. Workers take `gpus` in turn; by default they see all."""
+        """Prepare one worker per spec.
+
+        `arguments` are passed to Python before the spec's path. The workers are assigned `gpus` in turn; by default
+        each sees all GPUs.
+        """
         self.signal = 0  # number of the signal that ended the run early
         self._specs = specs
         self._arguments = arguments
@@ -60,6 +64,7 @@ class WorkerProcesses:
         """
         for signal_number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(signal_number, raise_on_signal)
+
         reports: Queue[tuple[int, str | None]] = Queue()
         with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
             for number, spec in enumerate(self._specs):
@@ -76,14 +81,23 @@ class WorkerProcesses:
                 self._forward_reports(reports, on_report)
             finally:
                 self._stop_and_join()
+        self._raise_if_any_failed()
+
+    def _raise_if_any_failed(self) -> None:
         failed = [number for number, process in enumerate(self._processes) if process.returncode != 0]
-        stopped = {it for it in failed if ended_by_signal(self._processes[it].returncode, self._errors.get(it, ""))}
+        stopped = {
+            number
+            for number in failed
+            if ended_by_signal(self._processes[number].returncode, self._errors.get(number, ""))
+        }
         if self.signal:
             failed = [number for number in failed if number not in stopped]
         if failed:  # those that were stopped because another one had failed are not the cause
             cause = min(failed, key=lambda number: (number in stopped, number))
-            who = f"worker {cause}: " if len(self._processes) > 1 else ""
-            raise WorkerError(f"{who}{failure_reason(self._errors.get(cause, ''), self._processes[cause].returncode)}")
+            prefix = f"worker {cause}: " if len(self._processes) > 1 else ""
+            raise WorkerError(
+                f"{prefix}{failure_reason(self._errors.get(cause, ''), self._processes[cause].returncode)}"
+            )
 
     def _start_worker(self, number: int, spec: Path, reports: "Queue[tuple[int, str | None]]") -> None:
         process = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
@@ -118,7 +132,7 @@ class WorkerProcesses:
                 self._closed += 1
                 if self._processes[number].wait(timeout=STOP_TIMEOUT_S) != 0:
                     self._terminate_all()
-            elif line.startswith("{"):  # libraries of a rank print too
+            elif line.startswith("{"):  # skips what libraries print
                 on_report(number, json.loads(line))
 
     def _terminate_all(self) -> None:
@@ -139,22 +153,25 @@ class WorkerProcesses:
 
 
 def worker_gpus(device: str) -> tuple[str, ...]:
-    """The GPUs that workers take in turn, each as CUDA_VISIBLE_DEVICES names it; none if they compute on cores.
+    """Return the GPUs to assign to workers, as values for CUDA_VISIBLE_DEVICES.
 
-    `device` is auto, cpu, cuda (all GPUs) or cuda:N (one of them). Loads torch, which counts the GPUs.
+    `device` is auto, cpu (no GPUs), cuda (all GPUs) or cuda:N (one of them). This imports torch to count the GPUs.
     """
     if device == "cpu":
         return ()
     from ringrift_core.nn.backends import cuda_devices  # noqa: PLC0415 - torch takes seconds to import
 
     names = visible_gpu_names(visible_gpus(), cuda_devices.gpu_count())
-    return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
+    if CUDA_DEVICE.fullmatch(device):
+        index = int(device.removeprefix("cuda:"))
+        return (names[index],)
+    return names
 
 
 def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
-    """The names for a child process of the `count` GPUs that this process sees; `visible` is its CUDA_VISIBLE_DEVICES.
+    """Return the names by which a child process can select the `count` GPUs that this process sees.
 
-    Without that variable the numbers of this process hold in the child too, since both count in the same order.
+    `visible` is this process's CUDA_VISIBLE_DEVICES. Without it, the indices are the same in both processes.
     """
     if visible is None:
         return tuple(map(str, range(count)))
@@ -167,7 +184,7 @@ def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
 
 
 def worker_environment(gpu: str | None) -> dict[str, str]:
-    """The environment of a worker: that of this process, with one `gpu`; None: with the devices that it has."""
+    """Return this process's environment for a worker, restricted to one GPU unless `gpu` is None."""
     return copy_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
 
 

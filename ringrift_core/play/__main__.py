@@ -33,7 +33,7 @@ from ringrift_core.play.lesson_attempt import replay_lesson_attempt
 from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.play_sessions import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
 
-NICE = 10  # as jobs
+NICE = 10  # the same priority as jobs
 HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
     MissingSessionError: 404,
     MissingAnalysisError: 404,
@@ -51,7 +51,8 @@ class PlayRequestHandler:
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         paths = (Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
-        self._folders = folders = GameFolders(settings["node"], *paths)
+        folders = GameFolders(settings["node"], *paths)
+        self._folders = folders
         self._archive = GameArchive(folders, unix_time)
         engine = PlayEngine(np.random.default_rng())
         self.sessions = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
@@ -59,14 +60,16 @@ class PlayRequestHandler:
         self.missing_kernels: set[KernelSet] = set()  # not compiled yet
 
     def dispatch_request(self, request: dict[str, Any]) -> tuple[int, bytes]:
-        """The HTTP status and the JSON of the response."""
+        """Handle a request, and return the response's HTTP status and JSON body."""
         action = request.pop("do")
-        if (needed := KERNELS_BY_REQUEST.get(action, KernelSet.ALL)) is not None and needed in self.missing_kernels:
-            ready, count = compile_progress(needed)
+        kernel_set = KERNELS_BY_REQUEST.get(action, KernelSet.ALL)
+        if kernel_set is not None and kernel_set in self.missing_kernels:
+            ready, count = compile_progress(kernel_set)
             return 503, encode_error(
                 f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
                 "try again in a minute"
             )
+
         try:
             response: BaseModel = getattr(self, f"do_{action}")(**request)
         except MissingGameError as missing:
@@ -112,11 +115,11 @@ class PlayRequestHandler:
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Start a play session."""
-        participants = [SessionPlayer(it["who"], api.SeatInfo.model_validate(it["row"])) for it in agents]
+        participants = [SessionPlayer(agent["who"], api.SeatInfo.model_validate(agent["row"])) for agent in agents]
         return self.sessions.start_game(game, participants, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:
-        """A game in play."""
+        """Return the state of a session, with its plies from `first` on."""
         return self.sessions.state(table, first)
 
     def do_ply(self, table: str, text: str) -> BaseModel:
@@ -150,11 +153,11 @@ class PlayRequestHandler:
     # ---- learning ----
 
     def do_lesson(self, lesson: str, plies: list[str]) -> BaseModel:
-        """A lesson after the plies of a learner."""
+        """Return the state of a lesson after the learner's plies."""
         return replay_lesson_attempt(find_lesson(lesson), plies)
 
     def do_study(self, kind: str, game: str, key: str = "", plies: list[str] | None = None) -> BaseModel:
-        """The review or the puzzles of a finished game, as far as they are done; `plies` starts the analysis."""
+        """Poll the review or the puzzle search of a finished game. If `plies` is given, start it first."""
         if plies is not None:
             self.analyses.enqueue(kind, game, key, plies)
         return self.analyses.poll(kind, game)
@@ -166,7 +169,7 @@ def encode_error(message: str, **more: str) -> bytes:
 
 
 def unix_time() -> float:
-    """Unix seconds by the clock of this machine, as files have them."""
+    """Return this machine's time in Unix seconds, which is comparable with the times of files."""
     return datetime.now(UTC).timestamp()
 
 
@@ -189,8 +192,11 @@ def main() -> None:
     os.nice(NICE)
     disable_openmp_spinning()
     numba.set_num_threads(1)
+
+    # Reserve standard output for responses, and redirect everything else that is printed to standard error.
     responses = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # so that nothing else gets between the responses
+    os.dup2(2, 1)
+
     threading.excepthook = exit_on_thread_error
     handler = PlayRequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):

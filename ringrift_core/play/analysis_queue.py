@@ -58,14 +58,15 @@ class AnalysisQueue:
             return
         if self._waiting.qsize() >= WAITING_MAX:
             raise PlayBusyError("this node is busy analysing other games; try again in a minute")
-        work, response = KINDS[kind]
-        analysis = self._analyses[kind, game_id] = AnalysisTask(work, key, plies, response(progress=0))
+        work, response_type = KINDS[kind]
+        analysis = AnalysisTask(work, key, plies, response_type(progress=0))
+        self._analyses[kind, game_id] = analysis
         self._waiting.put(analysis)
         if len(self._analyses) > CACHED_MAX:
             del self._analyses[next(iter(self._analyses))]
 
     def poll(self, kind: str, game_id: str) -> AnalysisResponse:
-        """An analysis as far as it is done; StorageError if it has failed, and then it can be queued again."""
+        """Return an analysis or its progress. If it has failed, raise StorageError and let it be queued again."""
         analysis = self._analyses.get((kind, game_id))
         if analysis is None:
             raise MissingAnalysisError("this game has not been analysed")

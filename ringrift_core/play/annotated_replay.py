@@ -41,15 +41,15 @@ class GameReplay:
     """A game that describes each ply when it is complete."""
 
     def __init__(self, start: str | ConfigKey | Game, *, swap: bool | None = None) -> None:
-        """`start`: a configuration, or a game whose present position is copied."""
+        """Begin a new game of the configuration `start`, or copy the present position if `start` is a game."""
         if isinstance(start, Game):
             self.game = Game(start.board, start.variant, start.row, None)
         else:
             self.game = Game.start(start, swap=swap)
         self.plies: list[api.PlyDetails] = []
         self.choices: list[UnforcedDecision] = []
-        self._state = self.game.row  # before the unfinished ply
-        self._findings: SearchSummary | None = None  # of its first decision
+        self._state = self.game.row  # the state before the unfinished ply
+        self._findings: SearchSummary | None = None  # the first search result of the unfinished ply
         self._is_mid_ply = False  # the last decision has completed no ply
 
     @property
@@ -62,6 +62,7 @@ class GameReplay:
         if not forced:
             self.choices.append(UnforcedDecision(len(self.plies), action_id, findings))
         self._findings = self._findings or findings
+
         game = self.game
         seat = game.player
         phase = game.phase
@@ -71,9 +72,14 @@ class GameReplay:
         self._is_mid_ply = bool(after[at.PLY] == self._state[at.PLY])
         if self._is_mid_ply:
             return
+
+        # The decision has completed a ply, so describe it.
         text = game.plies[-1]
-        found = self._findings
+        summary = self._findings
         before = self._state
+        searched_plies = None
+        if summary is not None and summary.top:
+            searched_plies = most_visited_plies(Position(self.board, before), summary)
         ply = api.PlyDetails(
             seat=seat,
             phase=PHASES[phase],
@@ -82,10 +88,8 @@ class GameReplay:
             says=narrate_ply(self.board, text, before, after),
             changes=changed_cells(self.board, before, after),
             standing=seat_scores(after),
-            values=None if found is None else win_chance_by_seat(before, found),
-            searched=most_visited_plies(Position(self.board, before), found)
-            if found is not None and found.top
-            else None,
+            values=None if summary is None else win_chance_by_seat(before, summary),
+            searched=searched_plies,
             forced=not self.choices or self.choices[-1].ply != len(self.plies),
         )
         self.plies.append(ply)
@@ -118,14 +122,18 @@ class GameReplay:
     def replay_decisions(
         self, decisions: Iterable[int], findings: Mapping[int, SearchSummary], *, complete: bool, plies: float = inf
     ) -> None:
-        """Play recorded decisions, until the game has `plies` plies; StorageError names the first illegal one.
+        """Play recorded decisions until the game has `plies` plies. Raises StorageError at an illegal one.
 
-        `complete`: forced decisions are among them. `findings` are by number of the choice.
+        `complete` says whether `decisions` includes the forced ones. `findings` is keyed by the number of the unforced
+        decision.
         """
-        left = iter(decisions)
-        while len(self.plies) < plies and (legal := self.game.legal_decisions()):
+        remaining_decisions = iter(decisions)
+        while len(self.plies) < plies:
+            legal = self.game.legal_decisions()
+            if not legal:
+                return
             forced = len(legal) == 1
-            action_id = legal[0] if forced and not complete else next(left, None)
+            action_id = legal[0] if forced and not complete else next(remaining_decisions, None)
             if action_id is None:
                 return
             if action_id not in legal:
@@ -146,20 +154,22 @@ def encode_cell(board: Board, state: StateVector, cell: int) -> str:
 def changed_cells(board: Board, before: StateVector, after: StateVector) -> dict[int, str]:
     """The new states of the cells that differ."""
     count = board.cell_count
-    first = at.CODE + 1
-    codes = before[first - 1 : first - 1 + count] != after[first - 1 : first - 1 + count]
-    stacks = before[first + count : first + 5 * count] != after[first + count : first + 5 * count]
-    differ = codes | stacks.reshape(4, count).any(axis=0)
-    return {int(cell): encode_cell(board, after, int(cell)) for cell in np.flatnonzero(differ)}
+    codes = slice(at.CODE, at.CODE + count)
+    # Four arrays with one value per cell describe the stacks. They begin one entry after the end of the codes.
+    stacks = slice(codes.stop + 1, codes.stop + 1 + 4 * count)
+    has_new_code = before[codes] != after[codes]
+    has_new_stack = (before[stacks] != after[stacks]).reshape(4, count).any(axis=0)
+    return {int(cell): encode_cell(board, after, int(cell)) for cell in np.flatnonzero(has_new_code | has_new_stack)}
 
 
 def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector) -> str:
-    """What a ply did and what it gained, to follow the name of its player."""
-    return describe_ply(board, before, text) + describe_gains(text, *score_gains(int(before[at.PLAYER]), before, after))
+    """Describe what a ply did and gained, as a phrase that follows the player's name."""
+    gains = score_gains(int(before[at.PLAYER]), before, after)
+    return describe_ply(board, before, text) + describe_gains(text, *gains)
 
 
 def describe_planned_turn(start: Game, line: Iterable[int]) -> list[api.PlyDetails]:
-    """The plies of this turn that do something, as far as the principal variation `line` shows them."""
+    """Describe the current turn as far as the principal variation `line` covers it, omitting later passes."""
     replay = GameReplay(start)
     for action_id in line:
         replay.apply_decision(action_id)
@@ -174,20 +184,24 @@ def describe_planned_turn(start: Game, line: Iterable[int]) -> list[api.PlyDetai
 
 
 def narrate_plies(plies: Iterable[api.PlyDetails]) -> str:
-    """What some plies of one player do, to follow the name of the player."""
+    """Describe consecutive plies of one player, as a phrase that follows the player's name."""
     return ", then ".join(ply.says for ply in plies)
 
 
 def score_gains(seat: int, before: StateVector, after: StateVector) -> tuple[int, int]:
     """The cells of territory and the eliminated rings that a seat gained between two states."""
-    territory, eliminated = (int(after[block + seat] - before[block + seat]) for block in (at.TERRITORY, at.ELIMINATED))
+    territory = int(after[at.TERRITORY + seat] - before[at.TERRITORY + seat])
+    eliminated = int(after[at.ELIMINATED + seat] - before[at.ELIMINATED + seat])
     return territory, eliminated
 
 
 def seat_scores(state: StateVector) -> tuple[api.SeatScore, ...]:
-    """The counts of all seats."""
+    """Return each seat's eliminated rings, territory and rings in hand."""
     columns = (seat_values(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
-    return tuple(api.SeatScore(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
+    return tuple(
+        api.SeatScore(eliminated=eliminated, territory=territory, hand=hand)
+        for eliminated, territory, hand in zip(*columns, strict=True)
+    )
 
 
 def most_visited_plies(position: Position, findings: SearchSummary) -> tuple[api.SearchedPly, ...]:
@@ -205,7 +219,7 @@ def win_chance_by_seat(state: StateVector, findings: SearchSummary) -> tuple[flo
 
 
 def decision_to_ply_text(position: Position, action_id: int) -> str:
-    """The text of the ply that a decision begins; of several, which differ in later decisions, the first."""
+    """Return the text of the ply that a decision begins. If it begins several, the first is used."""
     if not position.leaves_ply_unfinished(action_id):
         return format_ply(position, (action_id,))
     return format_ply(position, next(ids for ids in iter_legal_plies(position) if ids[0] == action_id))
@@ -218,7 +232,7 @@ def parse_ply_cells(board: Board, text: str) -> tuple[int, ...]:
 
 
 def describe_ending(game: Game, reason: str | None) -> str:
-    """How a game was won, to follow the winner's name; `reason` is the recorded one."""
+    """Describe how a game was won, as a phrase that follows the winner's name. `reason` comes from its record."""
     return "by resignation" if reason == api.RESIGNED else describe_victory(game)
 
 

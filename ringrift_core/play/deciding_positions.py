@@ -14,11 +14,11 @@ from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, parse_ply_cells
 
 POSITIONS_MAX = 3
-NEW = 0  # the player that a gauntlet tests
+NEW = 0  # index in the match of the net that the gauntlet tests
 
 
 class GameDivergence(NamedTuple):
-    """Two games of one opening, up to the first decision that differs: there the new net moves in the first game."""
+    """The first decision at which two games of one opening differ. The new net won the first game."""
 
     at: int  # number of the decision
     won: int  # numbers of the games in the match
@@ -41,7 +41,7 @@ def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
 
 
 def find_decisive_positions(path: Path) -> api.DecisivePositionsResponse:
-    """The positions of a stored match, those late in a game first, because openings decide least."""
+    """Find the positions that decided a stored match. Late ones come first, because openings decide least."""
     match = read_match(path)
     decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
     positions = (_describe_divergence(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
@@ -52,16 +52,16 @@ def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
     """The first differences between the games of each block, where the new net won the first of the two."""
     for first in range(0, len(match.games), match.players):
         for won, lost in permutations(range(first, first + match.players), 2):
-            a = match.games[won]
-            b = match.games[lost]
-            pairs = enumerate(zip(a.decisions, b.decisions, strict=False))
-            at = next((i for i, (x, y) in pairs if x != y), None)
-            if at is not None and a.winner == NEW:
+            won_game = match.games[won]
+            lost_game = match.games[lost]
+            pairs = enumerate(zip(won_game.decisions, lost_game.decisions, strict=False))
+            at = next((number for number, (decision, other) in pairs if decision != other), None)
+            if at is not None and won_game.winner == NEW:
                 yield GameDivergence(at, won, lost)
 
 
 def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
-    """Whether the new net is to move in the game that it won, and a net that lost in the other."""
+    """Whether the new net made the differing decision in the game it won, and a losing opponent in the other."""
     won = match.games[split.won]
     lost = match.games[split.lost]
     replay = GameReplay(match.config_key)
@@ -72,7 +72,7 @@ def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
 
 
 def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
-    """The number of the player that is an agent of a game."""
+    """Convert an agent of one game, counted from 1, to its index among the match's players."""
     return (agent - 1 + game.rotation) % players
 
 

@@ -31,8 +31,8 @@ from ringrift_core.search.search_limit import SearchLimit
 from ringrift_core.search.settings import PuctSettings
 
 CACHED_EVALUATORS_MAX = 4
-SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still improve when the best decision is clear
-SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
+SETTINGS = PuctSettings(early_stop=0)  # no early stop: people see the win chances, which keep improving
+SEARCHED_CELLS_MAX = 1 << 20  # limit on simulations times cells per call, which takes up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
 ONLY_INDEX = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
 HINT_SIMS = 64
@@ -79,8 +79,8 @@ class PositionAnalysis(NamedTuple):
 
     values: Sequence[float]  # chance to win by agent, after the best decision
     line: Sequence[int]  # the best decision and those expected after it
-    priors: Mapping[int, float]  # of all legal decisions
-    chances: Mapping[int, float]  # of the agent to move, after each decision that was visited
+    priors: Mapping[int, float]  # by legal decision
+    chances: Mapping[int, float]  # the mover's win chance after each visited decision
 
 
 class PlayEngine:
@@ -94,21 +94,21 @@ class PlayEngine:
     def choose_move(
         self, position: PositionSnapshot, who: str, sims: int | None, seconds: float | None = None
     ) -> EngineMove:
-        """The decision of a player, which is a built-in one, a level or the path of a net.
+        """Choose a decision for `who`, which is a built-in player, a level or the path of a net.
 
-        It searches with `sims` simulations or for `seconds`; if both are None, a built-in player does not search.
-        RulesError or StorageError if the player is unknown.
+        The search runs for `sims` simulations or for `seconds`. If both are None, a built-in player does not search.
+        Raises RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(LEVEL_PREFIX)):
             player = self._create_player(who, position.config_key, self._rng)
             return EngineMove(int(player.choose(position.to_batch(), ONLY_INDEX)[0]), None)
-        loaded = self._load_evaluator(who, position.config_key)
+
+        evaluator = self._load_evaluator(who, position.config_key).evaluator
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
-        sims_max = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(sims_max, seconds).run_search(
-            search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds
-        )
+        sims_max = (sims or 0) if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
+        roots = SearchLimit(sims_max, seconds).run_search(search, evaluator, ONLY_INDEX, position.state[None], seeds)
+
         summary = summarize_root(search, roots, 0, 0)
         findings = SearchSummary(values=tuple(summary.values), top=tuple(summary.top))
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
@@ -121,12 +121,13 @@ class PlayEngine:
         evaluator = self._load_evaluator(EXPERT, first.config_key).evaluator
         slots = max(1, min(len(positions), SLOTS_MAX, SEARCHED_CELLS_MAX // (sims * first.board.cell_count)))
         search = create_search(first.board, first.variant.players, slots, SETTINGS)
+
         for begin in range(0, len(positions), slots):
-            part = positions[begin : begin + slots]
-            states = np.stack([it.state for it in part])
-            seeds = np.ones(len(part), np.int64)
-            roots = SearchLimit(sims).run_search(search, evaluator, np.arange(len(part)), states, seeds)
-            yield from (_build_analysis(search, roots, slot, it) for slot, it in enumerate(part))
+            batch = positions[begin : begin + slots]
+            states = np.stack([position.state for position in batch])
+            seeds = np.ones(len(batch), np.int64)
+            roots = SearchLimit(sims).run_search(search, evaluator, np.arange(len(batch)), states, seeds)
+            yield from (_build_analysis(search, roots, slot, position) for slot, position in enumerate(batch))
 
     def playout_win_rate(self, start: Game, agent: int, level: str, games: int) -> float:
         """How often an agent wins when a level plays a game out for all seats; equal calls give equal results.
@@ -135,10 +136,12 @@ class PlayEngine:
         """
         player = self._create_player(LEVEL_PREFIX + level, start.config_key, np.random.default_rng(games))
         batch = GameBatch.of(start, games)
-        while len(rows := np.flatnonzero(~batch.over)):
+        while not batch.over.all():
+            rows = np.flatnonzero(~batch.over)
             batch.apply(player.choose(batch, rows), rows)
             batch.advance()
-        return float(np.mean(batch.agent_of_seat[np.arange(games), batch.winner - 1] == agent))
+        winning_agents = batch.agent_of_seat[np.arange(games), batch.winner - 1]
+        return float(np.mean(winning_agents == agent))
 
     def _create_player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
@@ -149,10 +152,11 @@ class PlayEngine:
     def _load_evaluator(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:
             cached = self._evaluators.pop((who, key), None)
-            loaded = self._evaluators[who, key] = cached or load_evaluator(who, key, device="cpu", deterministic=True)
+            evaluator = cached or load_evaluator(who, key, device="cpu", deterministic=True)
+            self._evaluators[who, key] = evaluator  # the most recently used one comes last
             while len(self._evaluators) > CACHED_EVALUATORS_MAX:
                 del self._evaluators[next(iter(self._evaluators))]
-            return loaded
+            return evaluator
 
 
 def _build_analysis(
@@ -161,17 +165,17 @@ def _build_analysis(
     ids = roots.legal[slot].tolist()
     best = int(roots.best[slot])
     branches = search.root_branches(slot)
-    chosen = branches.get(best)
+    best_branch = branches.get(best)
     return PositionAnalysis(
-        values=roots.values[slot].tolist() if chosen is None else chosen.values,
-        line=[best] if chosen is None else extend_winning_line(position.to_batch(), chosen),
+        values=roots.values[slot].tolist() if best_branch is None else best_branch.values,
+        line=[best] if best_branch is None else extend_winning_line(position.to_batch(), best_branch),
         priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
-        chances={decision: it.values[position.agent_to_move - 1] for decision, it in branches.items()},
+        chances={decision: branch.values[position.agent_to_move - 1] for decision, branch in branches.items()},
     )
 
 
 def compute_hint(game: Game, engine: PlayEngine, who: str) -> HintResponse:
-    """What the player `who` finds in a position with a choice."""
+    """Search a position with the player `who`, and describe the turn that it recommends."""
     position = PositionSnapshot.from_game(game)
     move = engine.choose_move(position, who, HINT_SIMS)
     assert move.findings is not None, "a search was asked for"

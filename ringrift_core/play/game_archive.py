@@ -27,10 +27,10 @@ from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.storage import is_read_error, read_bounded
 
-PER_FILE = 8  # games of a shard or match in lists that are not about one net
-CACHED_FILES_MAX = 128  # whose rows stay in memory
-FILES_READ_MAX = 100  # for one page; a shard takes some 10 ms
-LIVE_TIMEOUT_S = 300.0  # without a change after which a live game belongs to a process that was killed
+PER_FILE = 8  # games listed per shard or match, unless the query names a net
+CACHED_FILES_MAX = 128  # files whose rows stay in memory
+FILES_READ_MAX = 100  # files read for one page; a shard takes about 10 ms
+LIVE_TIMEOUT_S = 300.0  # a live game that is unchanged for this long belongs to a killed process
 LIVE_MAX = 16
 CACHED_REPLAYS_MAX = 16
 NET = re.compile(r".* v([0-9]{1,9})")  # how jobs name nets
@@ -42,7 +42,7 @@ class GameFolders:
     """Where a node keeps games; each folder but `games` has a subfolder for each configuration."""
 
     node: str
-    games: Path  # recorded ones
+    games: Path  # recorded games
     results: Path
     shards: Path
     fetched: Path  # shards of other nodes, which list them themselves
@@ -61,7 +61,7 @@ class GameArchive:
     """Lists and replays games; it reads the disk at each call, and caches the results for the latest files."""
 
     def __init__(self, folders: GameFolders, wall: Callable[[], float]) -> None:
-        """`wall`: unix seconds, as the times of files."""
+        """Read from `folders`. `wall` returns Unix seconds, which are compared with the times of files."""
         self._folders = folders
         self._wall = wall
         self._row_cache: dict[Path, tuple[float, tuple[GameRow, ...]]] = {}
@@ -70,17 +70,18 @@ class GameArchive:
     # ---- lists ----
 
     def list_games(self, query: GamesQuery) -> api.GamesResponse:
-        """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
+        """Return a page of games, newest first. It may be short, since at most FILES_READ_MAX files are read."""
         rows: list[GameRow] = []
         end = ""
-        unread = FILES_READ_MAX
-        for source in sorted(self._iter_source_files(query), key=lambda it: -it.at):
+        reads_left = FILES_READ_MAX
+        for source in sorted(self._iter_source_files(query), key=lambda file: -file.at):
             if query.after is not None and source.at > query.after[0]:
                 continue
-            if unread == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
+            if reads_left == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
                 end = api.format_cursor(source.at, "")
                 break
-            unread -= source.path not in self._row_cache
+            if source.path not in self._row_cache:
+                reads_left -= 1
             rows += self._list_matching_games(source, query)
         return api.paginate_games(rows, end, query.limit)
 
@@ -96,33 +97,37 @@ class GameArchive:
         files = []
         for path in (self._folders.games / LIVE).glob("*"):
             with suppress(OSError):
-                at = path.stat().st_mtime
-                if self._wall() - at > LIVE_TIMEOUT_S:
+                modified_at = path.stat().st_mtime
+                if self._wall() - modified_at > LIVE_TIMEOUT_S:
                     path.unlink(missing_ok=True)
                 elif path.name.endswith(SUFFIX):
-                    files.append((at, path))
+                    files.append((modified_at, path))
         return [path for _, path in sorted(files, reverse=True)]
 
     def _iter_source_files(self, query: GamesQuery) -> Iterator[GameSourceFile]:
-        """Shards and matches count only if all games of a net are requested, or if none has search data."""
+        """Yield the files that may hold games for a query.
+
+        Shards and matches are included only if the query names a net, or if the configuration has no recorded games.
+        """
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
             recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._summarize_game_file))
             yield from recorded
-            sampled = set() if query.model else {source.game for source in recorded}
+            recorded_configs = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
-                if kind == "gauntlet" and game not in sampled:
+                if kind == "gauntlet" and game not in recorded_configs:
                     yield from _scan_folder(
                         folders.results / game, MANIFEST_SUFFIX, game, GameArchive._list_match_games
                     )
-                if kind == "selfplay" and game not in sampled:
+                if kind == "selfplay" and game not in recorded_configs:
                     yield from _scan_folder(folders.shards / game, MANIFEST_SUFFIX, game, GameArchive._list_shard_games)
 
     def _list_matching_games(self, source: GameSourceFile, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
             return ()
-        at, rows = self._row_cache.pop(source.path, (-1.0, ()))
-        if at != source.at:
+
+        cached_mtime, rows = self._row_cache.pop(source.path, (-1.0, ()))
+        if cached_mtime != source.at:
             try:
                 rows = source.read(self, source)
             except StorageError as error:
@@ -132,7 +137,9 @@ class GameArchive:
         self._row_cache[source.path] = source.at, rows
         while len(self._row_cache) > CACHED_FILES_MAX:
             del self._row_cache[next(iter(self._row_cache))]
-        return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
+
+        listed_rows = rows if query.model else rows[-PER_FILE:]
+        return tuple(row for row in listed_rows if matches_query(row, query))
 
     def _summarize_game_file(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         game = read_game(source.path)
@@ -140,7 +147,7 @@ class GameArchive:
         if end is None:
             return ()
         meta = self._game_file_metadata(source.path, game, source.at)
-        chances = (it.values[end.winner - 1] for it in game.findings.values())
+        chances = (summary.values[end.winner - 1] for summary in game.findings.values())
         return (GameRow(**dict(meta), plies=end.plies, surprise=_upset_score(chances)),)
 
     def _list_match_games(self, source: GameSourceFile) -> tuple[GameRow, ...]:
@@ -153,8 +160,10 @@ class GameArchive:
     def _list_shard_games(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         shard = read_shard(source.path)
         columns = shard.columns
-        searched = np.cumsum(np.append(0, columns.flags & FULL != 0))  # before each choice
-        values = np.split(columns.root_values, searched[np.cumsum(columns.counts[:-1], dtype=np.int64)])
+        # Only fully searched choices have root values, so count those to split the values by game.
+        samples_before_choice = np.cumsum(np.append(0, (columns.flags & FULL) != 0))
+        game_starts = np.cumsum(columns.counts[:-1], dtype=np.int64)
+        values = np.split(columns.root_values, samples_before_choice[game_starts])
         return tuple(
             GameRow(
                 **dict(self._shard_game_metadata(shard, number, source.at)),
@@ -185,7 +194,7 @@ class GameArchive:
         raise MissingGameError(f"the game {game_id}", stem=stem)
 
     def get_recording(self, game_id: str, first: int = 0) -> api.GameRecording:
-        """A game with its plies from `first` on; errors as `replay_game`."""
+        """Return a game with its plies from `first` on. Raises the same errors as `replay_game`."""
         meta, replay = self.replay_game(game_id)
         return api.GameRecording(
             **dict(meta),
@@ -203,37 +212,38 @@ class GameArchive:
                     try:
                         return self._replay_file(path)
                     except (StorageError, OSError):
-                        if path.exists():  # else it is recorded by now, or deleted
+                        if path.exists():  # otherwise the live game has just been moved or deleted
                             raise
         raise MissingGameError(f"the game {stem}~{node}", node=node)
 
     def _replay_file(self, path: Path) -> tuple[GameMetadata, GameReplay]:
-        """A game in its own file; one that was replayed before is only continued."""
-        at = _mtime(path)
+        """Replay a recorded game, continuing from its cached replay if there is one."""
+        modified_at = _mtime(path)
         game = read_game(path)
         replay = self._replays.pop(path.name, None)
-        if replay is None or tuple(it.id for it in replay.choices) != game.choices[: len(replay.choices)]:
+        if replay is None or tuple(choice.id for choice in replay.choices) != game.choices[: len(replay.choices)]:
             replay = GameReplay(game.config_key)
         replay.replay_decisions(game.choices[len(replay.choices) :], game.findings, complete=False)
+
         self._replays[path.name] = replay
         while len(self._replays) > CACHED_REPLAYS_MAX:
             del self._replays[next(iter(self._replays))]
-        meta = self._game_file_metadata(path, game, at)
+        meta = self._game_file_metadata(path, game, modified_at)
         return _verify_replay(meta, replay, None if game.end is None else game.end.plies)
 
     def _replay_from_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at = _mtime(path)
+        modified_at = _mtime(path)
         match = read_match(path)
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        played = match.games[number]
+        stored_game = match.games[number]
         replay = GameReplay(match.config_key)
-        replay.replay_decisions(played.decisions, {}, complete=True)
-        source = GameSourceFile(at, path, match.config_key, GameArchive._list_match_games)
-        return _verify_replay(self._match_game_metadata(match, number, source), replay, played.plies)
+        replay.replay_decisions(stored_game.decisions, {}, complete=True)
+        source = GameSourceFile(modified_at, path, match.config_key, GameArchive._list_match_games)
+        return _verify_replay(self._match_game_metadata(match, number, source), replay, stored_game.plies)
 
     def _find_merged_shard(self, stem: str) -> Iterator[tuple[Path, int]]:
-        """The merged shard that has the games of a former one, and the number of its first game there."""
+        """Yield each shard into which the shard `stem` was merged, with the number of its first game there."""
         for game in map(str, CONFIG_KEYS):
             for parent in (self._folders.shards, self._folders.fetched):
                 for path in (parent / game).glob(f"*{MANIFEST_SUFFIX}"):
@@ -246,21 +256,27 @@ class GameArchive:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
     def _replay_from_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at = _mtime(path.with_suffix(MANIFEST_SUFFIX))
+        modified_at = _mtime(path.with_suffix(MANIFEST_SUFFIX))
         shard = read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
         header = shard.manifest.header
         columns = shard.columns
-        first = int(columns.counts[:number].sum())
-        chosen = slice(first, first + int(columns.counts[number]))
-        full = np.flatnonzero(columns.flags[chosen] & FULL)
-        sample = int((columns.flags[:first] & FULL != 0).sum())
-        values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
-        findings = {int(at): SearchSummary(values=tuple(it)) for at, it in zip(full, values, strict=True)}
+        first_choice = int(columns.counts[:number].sum())
+        choice_range = slice(first_choice, first_choice + int(columns.counts[number]))
+
+        # Only fully searched choices have root values.
+        searched_choices = np.flatnonzero(columns.flags[choice_range] & FULL)
+        first_sample = int((columns.flags[:first_choice] & FULL != 0).sum())
+        values = columns.root_values[first_sample : first_sample + len(searched_choices)].astype(float).tolist()
+        findings = {
+            int(choice): SearchSummary(values=tuple(chances))
+            for choice, chances in zip(searched_choices, values, strict=True)
+        }
+
         replay = GameReplay(header.config_key, swap=header.swap)
-        replay.replay_decisions(columns.choices[chosen].tolist(), findings, complete=False)
-        return _verify_replay(self._shard_game_metadata(shard, number, at), replay, int(columns.plies[number]))
+        replay.replay_decisions(columns.choices[choice_range].tolist(), findings, complete=False)
+        return _verify_replay(self._shard_game_metadata(shard, number, modified_at), replay, int(columns.plies[number]))
 
     # ---- metadata: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
@@ -275,7 +291,7 @@ class GameArchive:
             winner=None if game.end is None else game.end.winner,
             reason=None if game.end is None else game.end.reason,
             turns=None,
-            searched=any(it.top for it in game.findings.values()),
+            searched=any(summary.top for summary in game.findings.values()),
         )
 
     def _match_game_metadata(self, match: StoredMatch, number: int, source: GameSourceFile) -> GameMetadata:
@@ -321,9 +337,10 @@ class MissingGameError(StorageError):
 
 
 def parse_game_id(game_id: str) -> tuple[str, int | None, str]:
-    """The file name, the number of the game in it and the node that has it; InvalidArgumentError if malformed.
+    """Split a game id into the file's stem, the game's number in the file, and the node that has it.
 
-    Either the number is None, or the node is "": any node that has the file.
+    A recorded game has the number None. A game of a shard or match has the node "", since any node may have the file.
+    Raises InvalidArgumentError if the id is malformed.
     """
     match = GAME_ID.fullmatch(game_id)
     if match is None:
@@ -338,7 +355,7 @@ def build_game_list_entry(meta: GameMetadata, replay: GameReplay) -> GameRow:
 
 
 def agent_seat_info(agent: MatchAgent) -> api.SeatInfo:
-    """An agent of a match."""
+    """Convert an agent of a match to the API's description of a seat."""
     return api.SeatInfo(
         name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search
     )
@@ -347,18 +364,19 @@ def agent_seat_info(agent: MatchAgent) -> api.SeatInfo:
 def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[api.SeatInfo, ...]:
     sims = manifest.header.search.get("sims")
     search = manifest.header.search.get("search_version")
-    table = manifest.header.players
-    versions = [NET.fullmatch(player.name) for player in table]
-    return tuple(
-        api.SeatInfo(
-            name=table[it].name,
-            sha256=table[it].sha256,
+    seats = []
+    for index in players:
+        player = manifest.header.players[index]
+        version_match = NET.fullmatch(player.name)
+        seat = api.SeatInfo(
+            name=player.name,
+            sha256=player.sha256,
             search=search if isinstance(search, int) else 1,
-            version=None if (match := versions[it]) is None else int(match[1]),
+            version=None if version_match is None else int(version_match[1]),
             sims=sims if type(sims) is int else None,
         )
-        for it in players
-    )
+        seats.append(seat)
+    return tuple(seats)
 
 
 def _mtime(path: Path) -> float:
@@ -372,7 +390,7 @@ def _mtime(path: Path) -> float:
 def _scan_folder(
     folder: Path, suffix: str, game: str | None, read: Callable[[GameArchive, GameSourceFile], tuple[GameRow, ...]]
 ) -> Iterator[GameSourceFile]:
-    """The files of a folder; without `game` their names begin with it."""
+    """Yield a folder's files with a suffix. If `game` is None, it is taken from the start of each name."""
     for path in folder.glob(f"*{suffix}"):
         with suppress(OSError):
             yield GameSourceFile(path.stat().st_mtime, path, game or path.name.partition("-")[0], read)
@@ -380,12 +398,12 @@ def _scan_folder(
 
 def _upset_score(chances: Iterable[float]) -> int | None:
     """`GameRow.surprise`, from the winner's chances in the positions that were searched."""
-    least = min(chances, default=None)
-    return None if least is None else round(100 * (1 - least))
+    lowest_chance = min(chances, default=None)
+    return None if lowest_chance is None else round(100 * (1 - lowest_chance))
 
 
 def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
-    """The metadata, updated from the replay; StorageError if the game ends otherwise than recorded."""
+    """Complete a game's metadata from its replay. Raises StorageError if the game does not end as recorded."""
     outcome = replay.game.outcome
     agents = replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
@@ -394,6 +412,7 @@ def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) ->
         reason = meta.reason
     if plies is not None and (winner, reason, len(replay.plies)) != (meta.winner, meta.reason, plies):
         raise StorageError(f"invalid record: when replayed, game {meta.id} does not end as recorded")
+
     update = {
         "seats": tuple(meta.seats[agent - 1] for agent in agents),
         "winner": None if winner is None else agents.index(winner) + 1,

@@ -6,7 +6,7 @@ from ringrift_core.play.schemas import GameKind, GameRow, ResultFilter, newest_f
 
 
 class GamesQuery(NamedTuple):
-    """Which games to list; None: any."""
+    """The filters and the page of a list of games. A filter that is None matches every game."""
 
     game: str | None = None
     kind: GameKind | None = None
@@ -22,7 +22,7 @@ class GamesQuery(NamedTuple):
 def matches_query(row: GameRow, query: GamesQuery) -> bool:
     """Whether a game passes the filters; those for configuration and kind select files, and are not checked here."""
     models = (seat.sha256 or "" for seat in row.seats)
-    is_of_model = query.model is None or any(it.startswith(query.model) for it in models)
+    is_of_model = query.model is None or any(digest.startswith(query.model) for digest in models)
     is_later = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
     is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
     is_surprising = (row.surprise or 0) >= query.surprise_min
@@ -30,8 +30,10 @@ def matches_query(row: GameRow, query: GamesQuery) -> bool:
 
 
 def _passes_result_filter(row: GameRow, query: GamesQuery) -> bool:
-    """A net that played against itself has both won and lost."""
+    """Whether a game has the requested result. A net that played against itself has both won and lost."""
     if query.result in {"won", "lost"}:
-        seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))
+        wants_winner = query.result == "won"
+        seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == wants_winner)
         return any((seat.sha256 or "").startswith(query.model or "") for seat in seats)
-    return query.result in {None, row.reason if row.reason in {"ring", "territory"} else "other"}
+    reason = row.reason if row.reason in {"ring", "territory"} else "other"
+    return query.result in {None, reason}

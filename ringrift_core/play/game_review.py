@@ -18,18 +18,18 @@ from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnap
 from ringrift_core.play.schemas import Mistake, PlyDetails, ReviewResponse
 
 SMALL_CELLS = 100
-SIMS = 192  # for each position of a small board
+SIMS = 192  # simulations per position on a small board
 LARGE_SIMS = 16  # large boards have ten times as many positions, and each takes longer
-RECHECK_FACTOR = 4  # times as many simulations for the plies that are suspected
+RECHECK_FACTOR = 4  # suspected plies get this many times the simulations
 SUSPECTS_MAX = 12
-LOSS_MIN = 0.15  # of the chance to win
+LOSS_MIN = 0.15  # smallest loss of win chance that counts as a mistake
 MISTAKES_MAX = 6
 PLAYOUT_LEVEL = "intermediate"
 PLAYOUT_PLIES_MAX = 4  # plies that are played out, for each of the two reasons to suspect one
 SIMS_PER_PLAYOUT = 4  # 48 games after a ply, and three times as many new ones if it looks like a mistake
 PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
-FIRST_SHARE = 0.25  # of the work, in the search of every position
-SEARCH_SHARE = 0.55  # in all searches
+FIRST_SHARE = 0.25  # reported progress once every position has had its short search
+SEARCH_SHARE = 0.55  # reported progress once all searches are done
 
 ProgressCallback = Callable[[float], None]  # gets the share of the work that is done
 
@@ -46,7 +46,7 @@ class EvaluatedPly(NamedTuple):
     """A ply as the short search sees it."""
 
     played: UnforcedPly
-    chance: float  # of its player before it
+    chance: float  # the player's win chance before the ply
     next_chance: float
     relative_prior: float  # its prior, as a share of the highest one
     best: Sequence[PlyDetails]  # the search's choice, and the rest of that turn
@@ -55,28 +55,36 @@ class EvaluatedPly(NamedTuple):
 def review_game(
     key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int | None = None
 ) -> ReviewResponse:
-    """The review of a game; RulesError if a ply is not legal."""
+    """Compute a game's win chances and find its worst mistakes. Raises RulesError if a ply is not legal."""
     choices, end = list_unforced_plies(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
-    searched = []
-    for analysis in engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims):
-        searched.append(analysis)
-        report(FIRST_SHARE * len(searched) / len(choices))
-    values = [*(it.values for it in searched), *estimate_win_chances([end], engine, sims)]
-    steps = [_evaluate_ply(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
-    suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
-    mistakes = _find_mistakes_by_search([it.played for it in suspects], engine, RECHECK_FACTOR * sims, report)
+
+    # Search every position briefly.
+    analyses = []
+    for analysis in engine.analyse([PositionSnapshot.from_game(choice.before) for choice in choices], sims):
+        analyses.append(analysis)
+        report(FIRST_SHARE * len(analyses) / len(choices))
+    values = [*(result.values for result in analyses), *estimate_win_chances([end], engine, sims)]
+    steps = [_evaluate_ply(played, analyses[i], values[i + 1]) for i, played in enumerate(choices)]
+
+    # Check the largest drops with a longer search and, on small boards, further plies with playouts.
+    suspects = sorted(steps, key=lambda step: step.next_chance - step.chance)[:SUSPECTS_MAX]
+    mistakes = _find_mistakes_by_search([step.played for step in suspects], engine, RECHECK_FACTOR * sims, report)
     if is_small:
-        marked = {it.ply for it in mistakes}
-        unsure = _select_for_playouts([it for it in steps if it.played.number not in marked])
-        mistakes += _find_mistakes_by_playout(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), report)
-    worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
+        mistake_plies = {mistake.ply for mistake in mistakes}
+        playout_steps = _select_for_playouts([step for step in steps if step.played.number not in mistake_plies])
+        mistakes += _find_mistakes_by_playout(playout_steps, engine, max(1, sims // SIMS_PER_PLAYOUT), report)
+    worst_mistakes = sorted(mistakes, key=lambda mistake: mistake.chance - mistake.better_chance)[:MISTAKES_MAX]
+
+    # A forced ply gets the chances of the next choice.
     curve: list[tuple[float, ...]] = []
-    for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
+    for number, by_agent in zip([*(choice.number for choice in choices), len(plies)], values, strict=True):
         by_seat = tuple(round(by_agent[agent - 1], 3) for agent in end.agent_of_seat)  # as the recording names seats
         curve += [by_seat] * (number + 1 - len(curve))
-    return ReviewResponse(progress=1, values=tuple(curve), mistakes=tuple(sorted(worst, key=lambda it: it.ply)))
+
+    worst_mistakes.sort(key=lambda mistake: mistake.ply)
+    return ReviewResponse(progress=1, values=tuple(curve), mistakes=tuple(worst_mistakes))
 
 
 def list_unforced_plies(key: str, plies: Sequence[str]) -> tuple[list[UnforcedPly], Game]:
@@ -91,7 +99,7 @@ def list_unforced_plies(key: str, plies: Sequence[str]) -> tuple[list[UnforcedPl
 
 
 def game_after_plies(start: Game, plies: Iterable[str]) -> Game:
-    """A new game at the next choice after some plies, or at its end."""
+    """Play some plies on a copy of a game, and advance it to the next choice or the end."""
     game = GameReplay(start).game
     for text in plies:
         game.play(text)
@@ -101,38 +109,45 @@ def game_after_plies(start: Game, plies: Iterable[str]) -> Game:
 
 def estimate_win_chances(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
     """The chances by agent in games that are at a choice or over."""
-    searched = engine.analyse([PositionSnapshot.from_game(it) for it in games if not it.over], sims)
-    return [
-        next(searched).values
-        if (outcome := game.outcome) is None
-        else [float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        for game in games
-    ]
+    analyses = engine.analyse([PositionSnapshot.from_game(game) for game in games if not game.over], sims)
+    chances: list[Sequence[float]] = []
+    for game in games:
+        outcome = game.outcome
+        if outcome is None:
+            chances.append(next(analyses).values)
+        else:
+            chances.append([float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)])
+    return chances
 
 
-def _evaluate_ply(played: UnforcedPly, found: PositionAnalysis, next_values: Sequence[float]) -> EvaluatedPly:
+def _evaluate_ply(played: UnforcedPly, analysis: PositionAnalysis, next_values: Sequence[float]) -> EvaluatedPly:
     agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
-    prior = found.priors[played.before.ids_of(played.text)[0]] / max(found.priors.values())
+    prior = analysis.priors[played.before.ids_of(played.text)[0]] / max(analysis.priors.values())
     return EvaluatedPly(
-        played, found.values[agent], next_values[agent], prior, describe_planned_turn(played.before, found.line)
+        played, analysis.values[agent], next_values[agent], prior, describe_planned_turn(played.before, analysis.line)
     )
 
 
 def _find_mistakes_by_search(
     suspects: Sequence[UnforcedPly], engine: PlayEngine, sims: int, report: ProgressCallback
 ) -> list[Mistake]:
-    analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in suspects], sims)
+    analyses = engine.analyse([PositionSnapshot.from_game(suspect.before) for suspect in suspects], sims)
     turns = (
-        (played, describe_planned_turn(played.before, it.line)) for played, it in zip(suspects, analyses, strict=True)
+        (played, describe_planned_turn(played.before, analysis.line))
+        for played, analysis in zip(suspects, analyses, strict=True)
     )
-    differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
+    disagreements = [(played, turn) for played, turn in turns if turn[0].text != played.text]
     report((FIRST_SHARE + SEARCH_SHARE) / 2)
+
+    # Search the positions after the played and the preferred ply equally long. Their values alternate.
     ends = [
-        game_after_plies(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)
+        game_after_plies(played.before, [text])
+        for played, turn in disagreements
+        for text in (played.text, turn[0].text)
     ]
     values = estimate_win_chances(ends, engine, sims)
     mistakes = []
-    for (played, turn), worse, better in zip(differing, values[::2], values[1::2], strict=True):
+    for (played, turn), worse, better in zip(disagreements, values[::2], values[1::2], strict=True):
         agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
         if better[agent] - worse[agent] >= LOSS_MIN:
             mistakes.append(_build_mistake(played, worse[agent], turn, better[agent]))
@@ -140,11 +155,16 @@ def _find_mistakes_by_search(
 
 
 def _select_for_playouts(steps: Sequence[EvaluatedPly]) -> list[EvaluatedPly]:
-    """The plies that the net likes least, and those that cost the most in odds, which still move near 0 and 100 %."""
-    differing = [it for it in steps if it.best[0].text != it.played.text]
-    unlikely = sorted(differing, key=lambda it: it.relative_prior)
-    costly = sorted(unlikely[PLAYOUT_PLIES_MAX:], key=lambda it: _log_odds(it.next_chance) - _log_odds(it.chance))
-    return unlikely[:PLAYOUT_PLIES_MAX] + costly[:PLAYOUT_PLIES_MAX]
+    """Select the plies with the lowest priors, and those that lose the most log-odds.
+
+    Unlike win chances, log-odds still change noticeably near 0 and 100 %.
+    """
+    disagreements = [step for step in steps if step.best[0].text != step.played.text]
+    by_prior = sorted(disagreements, key=lambda step: step.relative_prior)
+    by_loss = sorted(
+        by_prior[PLAYOUT_PLIES_MAX:], key=lambda step: _log_odds(step.next_chance) - _log_odds(step.chance)
+    )
+    return by_prior[:PLAYOUT_PLIES_MAX] + by_loss[:PLAYOUT_PLIES_MAX]
 
 
 def _log_odds(chance: float) -> float:
@@ -152,7 +172,7 @@ def _log_odds(chance: float) -> float:
 
 
 def _find_mistakes_by_playout(
-    unsure: Sequence[EvaluatedPly], engine: PlayEngine, games: int, report: ProgressCallback
+    steps: Sequence[EvaluatedPly], engine: PlayEngine, games: int, report: ProgressCallback
 ) -> list[Mistake]:
     def shares(step: EvaluatedPly, count: int) -> list[float]:
         start = step.played.before
@@ -161,8 +181,8 @@ def _find_mistakes_by_playout(
         return [engine.playout_win_rate(game_after_plies(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
 
     mistakes = []
-    for number, step in enumerate(unsure):
-        report(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(unsure))
+    for number, step in enumerate(steps):
+        report(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(steps))
         worse, better = shares(step, games)
         if better - worse < LOSS_MIN:
             continue

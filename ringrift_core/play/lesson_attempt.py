@@ -15,7 +15,7 @@ from ringrift_core.play.schemas import LessonState, LessonVerdict
 
 
 class LessonAttempt:
-    """Begins at the position of a lesson, and ends with its last task or the first wrong ply."""
+    """One attempt at a lesson, which ends with the last task or the first wrong ply."""
 
     def __init__(self, lesson: Lesson) -> None:
         game = Game.from_state(GAME, lesson_start_state(lesson))
@@ -41,7 +41,9 @@ class LessonAttempt:
         if self.verdict != "open":
             return []
         patterns = self.lesson.tasks[self._tasks_done].solutions
-        return [text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, it) for it in patterns)]
+        return [
+            text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, pattern) for pattern in patterns)
+        ]
 
     def play(self, text: str) -> None:
         """Play a ply and the forced ones after it; RulesError if it is illegal, PreconditionError after the end."""
@@ -60,7 +62,7 @@ class LessonAttempt:
 
 
 def replay_lesson_attempt(lesson: Lesson, plies: Sequence[str]) -> LessonState:
-    """A lesson after the plies that a learner has chosen."""
+    """Return the state of a lesson after the plies that a learner has chosen."""
     attempt = LessonAttempt(lesson)
     for text in plies:
         attempt.play(text)
@@ -82,7 +84,7 @@ def replay_lesson_attempt(lesson: Lesson, plies: Sequence[str]) -> LessonState:
 
 
 def lesson_start_state(lesson: Lesson) -> dict[str, Any]:
-    """The position of a lesson as game records have it; rings that are nowhere else are in the hands."""
+    """Build a lesson's position in the format of game records. Rings that are nowhere else go to the hands."""
     supply = Board.of(ConfigKey.parse(GAME).board_type).shape.rings_per_player
     rings = "".join(lesson.stacks.values())
     hand = supply - rings.count("1") - lesson.eliminated[0] if lesson.hand is None else lesson.hand

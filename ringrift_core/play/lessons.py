@@ -19,7 +19,7 @@ class LessonTask:
 
     prompt: str
     solutions: tuple[str, ...]  # plies in notation, with the wildcards of fnmatch
-    help: str  # after a wrong move
+    help: str  # shown after a wrong move
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Lesson:
     markers: Mapping[str, int] = field(default_factory=dict)
     territory: Mapping[str, int] = field(default_factory=dict)
     eliminated: tuple[int, int] = (0, 0)
-    hand: int | None = None  # of the learner; None: all rings that are left
+    hand: int | None = None  # rings in the learner's hand; None means all that are left
     before: tuple[str, ...] = ("SP",)  # plies of the turn that are already played
 
 

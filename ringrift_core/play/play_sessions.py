@@ -16,14 +16,13 @@ from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play import annotated_replay
-from ringrift_core.play import recorded_game as game_file
+from ringrift_core.play import annotated_replay, recorded_game
 from ringrift_core.play import schemas as api
 from ringrift_core.play.annotated_replay import GameReplay, seat_scores
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 
 SESSIONS_MAX = 32
-IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one
+IDLE_TIMEOUT_S = 1800.0  # a game without requests for this long may be dropped to make room for a new one
 PERSON = "person"
 PLY_KINDS: dict[str, api.PlyKind] = {
     "P": "place",
@@ -39,7 +38,7 @@ PLY_KINDS: dict[str, api.PlyKind] = {
 
 
 class PlayBusyError(RingriftError):
-    """This cannot be done now, but later."""
+    """The node is too busy for this request, which may succeed later."""
 
 
 class GameStateError(RingriftError):
@@ -74,11 +73,15 @@ class PlaySession:
 
     @property
     def result(self) -> tuple[int, str] | None:
-        """The seat that won, and the reason; after a resignation the others rank by territory, then rings."""
+        """The winning seat and the reason, or None while the game continues.
+
+        After a resignation, the best other seat wins, by territory and then by eliminated rings.
+        """
         game = self.replay.game
         if self.resigned is None:
-            return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
-        counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(seat_scores(game.row), 1)}
+            outcome = game.outcome
+            return None if outcome is None else (outcome.winner, outcome.reason)
+        counts = {seat: (score.territory, score.eliminated) for seat, score in enumerate(seat_scores(game.row), 1)}
         del counts[self.resigned]
         return max(counts, key=counts.__getitem__), api.RESIGNED
 
@@ -105,10 +108,10 @@ class PlaySession:
 
 
 class PlaySessions:
-    """At most SESSIONS_MAX games; the methods raise the errors above, RulesError and StorageError."""
+    """Holds up to SESSIONS_MAX games. Its methods raise this module's errors, RulesError and StorageError."""
 
     def __init__(self, node: str, folder: Path, bytes_max: int, engine: PlayEngine, wall: Callable[[], float]) -> None:
-        """`folder` gets the saved games, `bytes_max` is their space; `wall`: unix seconds."""
+        """Save finished games in `folder`, using up to `bytes_max`. `wall` returns Unix seconds."""
         self._node = node
         self._folder = folder
         self._bytes_max = bytes_max
@@ -116,25 +119,26 @@ class PlaySessions:
         self._wall = wall
         self._sessions: dict[str, PlaySession] = {}
         self._lock = Lock()  # protects the sessions while the other thread works
-        self._waiting: SimpleQueue[PlaySession] = SimpleQueue()  # for a computer player
+        self._waiting: SimpleQueue[PlaySession] = SimpleQueue()  # sessions in which a computer player is to move
 
     # ---- requests ----
 
     def start_game(
         self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str
     ) -> api.PlayState:
-        """Start a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
+        """Start a game at the position after `plies`. `agents` are ordered by their seats in that position."""
         replay = GameReplay(game)
         if len(agents) != replay.game.variant.players:
             raise InvalidArgumentError(f"{game} has {replay.game.variant.players} seats, not {len(agents)}")
         for text in plies:
             replay.play_ply(text)
         replay.play_forced()
+
         seats = replay.game.agent_of_seat  # a swap may be among the plies
         agents = [agents[seats.index(agent)] for agent in sorted(seats)]
         with self._lock:
             self._evict_idle_if_full()
-            session = PlaySession(game_file.new_game_id(), replay, agents, hints_by, self._wall())
+            session = PlaySession(recorded_game.new_game_id(), replay, agents, hints_by, self._wall())
             self._sessions[session.id] = session
             return self._queue_move_and_get_state(session, 0)
 
@@ -170,7 +174,8 @@ class PlaySessions:
             if not session.may_take_back:
                 raise GameStateError("there is no turn to take back")
             plies = session.replay.plies
-            number = next(it for it in session.chosen if plies[it].turn == plies[session.chosen[-1]].turn)
+            last_turn = plies[session.chosen[-1]].turn
+            number = next(ply for ply in session.chosen if plies[ply].turn == last_turn)
             del session.chosen[session.chosen.index(number) :]
             session.replay.rewind_to_ply(number)
             return self._queue_move_and_get_state(session, number)
@@ -183,29 +188,29 @@ class PlaySessions:
             return self._queue_move_and_get_state(session, len(session.replay.plies))
 
     def hint(self, session_id: str) -> api.HintResponse:
-        """What a search finds in the present position."""
+        """Search the present position, and recommend a turn to the person to move."""
         with self._lock:
             session = self._require_human_turn(session_id)
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
     def save_finished_game(self, session_id: str) -> api.GameRow:
-        """Save a finished game among the recorded ones; once saved, it stays the same one."""
+        """Save a finished game among the recorded ones. Further calls return the same record."""
         with self._lock:
             session = self._get_session(session_id)
             if session.result is None:
                 raise GameStateError("only finished games can be saved")
             if session.saved is None:
-                name = game_file.new_game_id()
-                path = game_file.game_file_path(self._folder, PERSON, str(session.replay.game.config_key), name)
-                game_file.write_game(path, session_to_game_file(session))
-                game_file.prune_oldest_games(path.parent, self._bytes_max)
+                name = recorded_game.new_game_id()
+                path = recorded_game.game_file_path(self._folder, PERSON, str(session.replay.game.config_key), name)
+                recorded_game.write_game(path, session_to_game_file(session))
+                recorded_game.prune_oldest_games(path.parent, self._bytes_max)
                 meta = self._build_metadata(session).model_copy(update={"id": f"{name}~{self._node}"})
                 session.saved = api.GameRow(**dict(meta), plies=len(session.replay.plies))
             return session.saved
 
     def discard_session(self, session_id: str) -> bool:
-        """End a game; whether there was one."""
+        """Remove a session, and return whether it existed."""
         with self._lock:
             return self._sessions.pop(session_id, None) is not None
 
@@ -223,6 +228,8 @@ class PlaySessions:
             player = session.player_to_move
             changes = session.changes
             position = PositionSnapshot.from_game(session.replay.game)
+
+        # Search without the lock, so that requests are answered meanwhile.
         try:
             move = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds)
         except (RingriftError, MemoryError) as error:
@@ -257,7 +264,7 @@ class PlaySessions:
         """Drop the longest-idle game if there are too many; PlayBusyError if all are active."""
         if len(self._sessions) < SESSIONS_MAX:
             return
-        oldest = min(self._sessions.values(), key=lambda it: it.last_request_at)
+        oldest = min(self._sessions.values(), key=lambda session: session.last_request_at)
         if self._wall() - oldest.last_request_at < IDLE_TIMEOUT_S:
             raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
         del self._sessions[oldest.id]
@@ -312,25 +319,29 @@ class PlaySessions:
 
 
 def session_to_game_file(session: PlaySession) -> dict[str, object]:
-    """A finished game as its file has it."""
+    """Return the fields of the GameFile for a finished session."""
     assert session.result is not None, "only finished games are saved"
     replay = session.replay
     winner, reason = session.result
-    findings = {number: it.findings.model_dump() for number, it in enumerate(replay.choices) if it.findings is not None}
+    findings = {
+        number: choice.findings.model_dump()
+        for number, choice in enumerate(replay.choices)
+        if choice.findings is not None
+    }
     return {
-        "form": game_file.GAME_FORMAT,
+        "form": recorded_game.GAME_FORMAT,
         "config_key": str(replay.game.config_key),
         "rules_digest": RULES_DIGEST,
         "kind": PERSON,
-        "agents": [it.info.model_dump() for it in session.agents],
-        "choices": [it.id for it in replay.choices],
+        "agents": [agent.info.model_dump() for agent in session.agents],
+        "choices": [choice.id for choice in replay.choices],
         "findings": findings,
         "end": {"winner": replay.game.agent_of_seat[winner - 1], "reason": reason, "plies": len(replay.plies)},
     }
 
 
 def build_legal_ply(board: Board, state: StateVector, text: str) -> api.LegalPly:
-    """A legal ply with its cells by what they are for."""
+    """Describe a legal ply, with the role of each cell that it names."""
     cells = annotated_replay.parse_ply_cells(board, text)
     kind = PLY_KINDS.get(text.partition(" ")[0], "pass")
     fields: dict[str, object] = {"from": None, "over": None, "to": None, "cells": ()}

@@ -15,13 +15,15 @@ from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnap
 from ringrift_core.play.play_sessions import build_legal_ply
 from ringrift_core.play.schemas import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
 
-LEGAL_PLY_COUNTS = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
-POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late
-CHECKED_MAX = 4  # positions of a game
-SIMS = 256  # for the position after each ply, in the check
-PRESCREEN_DIVISOR = 4  # times fewer simulations in the searches before it
-WIN_CHANCE_MIN = 0.85  # chance to win after the solution, at least
-GAP_MIN = 0.3  # between the solution and the next best ply, at least
+LEGAL_PLY_COUNTS = range(4, 25)  # legal plies in a puzzle: fewer can be guessed, more take too long to check
+POSITIONS_MAX = 24  # only this many of a game's last candidates are searched, since games are decided late
+CHECKED_MAX = 4  # positions per game that are checked ply by ply
+SIMS = 256  # simulations after each ply in the final check
+PRESCREEN_DIVISOR = 4  # the prescreen uses this many times fewer simulations
+FIRST_SLACK = 0.1  # how far the two thresholds below are relaxed for the first search
+PRESCREEN_SLACK = 0.05  # and for the prescreen
+WIN_CHANCE_MIN = 0.85  # required win chance after the solution
+GAP_MIN = 0.3  # required lead of the solution over the next best ply
 EASY_PRIOR = 0.4
 HARD_PRIOR = 0.1
 
@@ -29,25 +31,27 @@ HARD_PRIOR = 0.1
 def find_puzzles(
     key: str, plies: Sequence[str], engine: PlayEngine, report: review.ProgressCallback, sims: int = SIMS
 ) -> PuzzlesResponse:
-    """The puzzles of a game; RulesError if a ply is not legal."""
+    """Find at most one puzzle of each difficulty in a game. Raises RulesError if a ply is not legal."""
     unforced, _ = review.list_unforced_plies(key, plies)
-    choices = [it for it in unforced if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
-    analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
+    choices = [ply for ply in unforced if _is_puzzle_candidate(ply.before)][-POSITIONS_MAX:]
+    analyses = engine.analyse([PositionSnapshot.from_game(ply.before) for ply in choices], sims // 2)
     pairs = zip(choices, analyses, strict=True)
-    promising = [pair for pair in pairs if _has_single_winning_ply(pair[1].chances.values(), 0.1)]
+    promising = [
+        (ply, result) for ply, result in pairs if _has_single_winning_ply(result.chances.values(), FIRST_SLACK)
+    ]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
+
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
-    for number, (played, first) in enumerate(promising[:CHECKED_MAX], 1):
+    for number, (played, analysis) in enumerate(promising[:CHECKED_MAX], 1):
         report(number / (CHECKED_MAX + 1))
-        if _rate_difficulty(first.priors[first.line[0]]) in puzzles:
+        if _rate_difficulty(analysis.priors[analysis.line[0]]) in puzzles:
             continue
-        if not _has_single_winning_ply(
-            win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values(), 0.05
-        ):
+        rough_chances = win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR)
+        if not _has_single_winning_ply(rough_chances.values(), PRESCREEN_SLACK):
             continue
         chances = win_chance_by_ply(played.before, engine, sims)
         if _has_single_winning_ply(chances.values()):
-            puzzle = _build_puzzle(played, chances, first, engine, sims)
+            puzzle = _build_puzzle(played, chances, analysis, engine, sims)
             puzzles[puzzle.difficulty] = puzzle
     return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
 
@@ -57,7 +61,7 @@ def win_chance_by_ply(game: Game, engine: PlayEngine, sims: int) -> dict[str, fl
     legal = game.legal_plies()
     agent = PositionSnapshot.from_game(game).agent_to_move
     values = review.estimate_win_chances([review.game_after_plies(game, [text]) for text in legal], engine, sims)
-    return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
+    return {text: chances[agent - 1] for text, chances in zip(legal, values, strict=True)}
 
 
 def _is_puzzle_candidate(game: Game) -> bool:
@@ -67,13 +71,14 @@ def _is_puzzle_candidate(game: Game) -> bool:
 
 
 def _has_single_winning_ply(chances: Iterable[float], slack: float = 0.0) -> bool:
-    """Whether one chance wins and stands out; short searches get some `slack`."""
-    best, second, *_ = *sorted(chances, reverse=True), 0.0
+    """Whether the best win chance is high and far above the second. `slack` relaxes both thresholds."""
+    best, *others = sorted(chances, reverse=True)
+    second = others[0] if others else 0.0
     return best >= WIN_CHANCE_MIN - slack and best - second >= GAP_MIN - 2 * slack
 
 
 def _build_puzzle(
-    played: review.UnforcedPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
+    played: review.UnforcedPly, chances: dict[str, float], analysis: PositionAnalysis, engine: PlayEngine, sims: int
 ) -> Puzzle:
     game = played.before
     solution = max(chances, key=chances.__getitem__)
@@ -83,7 +88,7 @@ def _build_puzzle(
     return Puzzle(
         ply=played.number,
         seat=game.player,
-        difficulty=_rate_difficulty(first.priors[decision]),
+        difficulty=_rate_difficulty(analysis.priors[decision]),
         asks=turn_prompt(game, chances),
         solution=solution,
         says=narrate_plies(describe_planned_turn(game, [decision, *line])),
@@ -92,11 +97,13 @@ def _build_puzzle(
 
 
 def _rate_difficulty(prior: float) -> Difficulty:
-    return "easy" if prior >= EASY_PRIOR else "hard" if prior < HARD_PRIOR else "medium"
+    if prior >= EASY_PRIOR:
+        return "easy"
+    return "hard" if prior < HARD_PRIOR else "medium"
 
 
 def build_puzzle_option(game: Game, text: str, chance: float) -> PuzzleOption:
-    """A legal ply with what it changes."""
+    """Describe a possible answer to a puzzle, with its effect on the board and the scores."""
     replay = GameReplay(game)
     replay.play_ply(text)
     (played,) = replay.plies

@@ -38,8 +38,8 @@ class SearchSummary(FrozenRecordBase):
     """What a search found before a decision."""
 
     values: Annotated[tuple[Share, ...], Field(min_length=2, max_length=4)]  # chance to win, by agent
+    # The id, prior and visits of the most visited decisions, most visits first.
     top: Annotated[tuple[tuple[ActionId, Share, Annotated[int, Field(ge=0)]], ...], Field(max_length=TOP_MAX)] = ()
-    # id, prior, visits; most visits first
 
 
 class GameEnd(FrozenRecordBase):
@@ -60,12 +60,12 @@ class GameFile(FrozenRecordBase):
     agents: tuple[SeatInfo, ...]
     choices: tuple[ActionId, ...]  # decisions, without the forced ones
     findings: dict[int, SearchSummary]  # by number of the choice, from 0
-    end: GameEnd | None  # None: it is still played
+    end: GameEnd | None  # None while the game is in progress
 
     @model_validator(mode="after")
     def _check_player_count(self) -> "GameFile":
         players = ConfigKey.parse(self.config_key).players
-        if len(self.agents) != players or any(len(it.values) != players for it in self.findings.values()):
+        if len(self.agents) != players or any(len(summary.values) != players for summary in self.findings.values()):
             raise ValueError(f"{self.config_key} needs {players} agents")
         if self.end is not None and self.end.winner > players:
             raise ValueError("invalid game file: the recorded winner is not one of the players")
@@ -87,7 +87,8 @@ def write_game(path: Path, fields: Mapping[str, object]) -> None:
     make_folder(path.parent)
     temporary = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
-        temporary.write_bytes(gzip.compress(orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
+        content = orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS)
+        temporary.write_bytes(gzip.compress(content, compresslevel=3, mtime=0))
         temporary.replace(path)
     except OSError as error:
         raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
@@ -96,9 +97,9 @@ def write_game(path: Path, fields: Mapping[str, object]) -> None:
 def read_game(path: Path) -> GameFile:
     """Read a game; StorageError if it is missing, damaged or was played by other rules."""
     try:
-        unpacking = zlib.decompressobj(wbits=31)
-        content = unpacking.decompress(read_bounded(path, PACKED_BYTES_MAX), UNPACKED_BYTES_MAX)
-        if not unpacking.eof:
+        decompressor = zlib.decompressobj(wbits=31)  # the gzip format
+        content = decompressor.decompress(read_bounded(path, PACKED_BYTES_MAX), UNPACKED_BYTES_MAX)
+        if not decompressor.eof:
             raise StorageError(f"{path}: damaged or too large")
         game = GameFile.model_validate_json(content)
     except (zlib.error, ValidationError) as error:
@@ -120,6 +121,7 @@ def prune_oldest_games(folder: Path, bytes_max: int) -> None:
             with suppress(OSError):  # another process has deleted it
                 stat = path.stat()
                 files.append((stat.st_mtime, stat.st_size, path))
+
     total = 0
     for _, size, path in sorted(files, reverse=True):
         total += size

@@ -15,44 +15,48 @@ from ringrift_core.play import recorded_game
 from ringrift_core.play.schemas import GameKind, SeatInfo
 from ringrift_core.search.batched_search import RootSummary
 
-WRITE_INTERVAL_S = 1.0  # between two writes of the game that is played
-TIME_SHARE_MAX = 0.002  # of the time that these writes may take
+WRITE_INTERVAL_S = 1.0  # shortest interval between writes of the live game
+TIME_SHARE_MAX = 0.002  # share of the job's time that these writes may take
 
 
 class GameRecorder:
-    """Writes one game at a time; disks that fail cost only the recording."""
+    """Records one game at a time. A disk error loses only the recording."""
 
     def __init__(
         self, folder: Path, bytes_max: int, game: str, kind: GameKind, clock: Callable[[], float] = monotonic
     ) -> None:
-        """`bytes_max`: space for all recorded games of this kind in the folder."""
+        """Record into `folder`, where all games of this kind may take up to `bytes_max`."""
         self._folder = folder
         self._bytes_max = bytes_max
         self._game = game
         self._kind = kind
         self._clock = clock
         self._due = 0.0
-        self._id = ""  # of the game that is played; "" before the first
-        self.players: Sequence[SeatInfo] = ()  # whose numbers `begin` gets; to be set before
+        self._id = ""  # the current game's id; "" before the first
+        self.players: Sequence[SeatInfo] = ()  # set this before calling `begin`, which takes indices into it
         self._agents: list[dict[str, object]] = []
         self._choices: Sequence[int] = ()
         self._searches: dict[int, dict[str, object]] = {}
         self._live_path: Path | None = None  # the live file that exists now
 
     def begin(self, players: Sequence[int], choices: Sequence[int]) -> None:
-        """Start another game; `players` are by agent, `choices` grows with every decision that is not forced."""
+        """Start recording another game.
+
+        `players` holds each agent's index in `self.players`. The caller appends every unforced decision to `choices`.
+        """
         self._id = recorded_game.new_game_id()
         self._agents = [self.players[number].model_dump() for number in players]
         self._choices = choices
         self._searches = {}
 
-    def record_search(self, found: RootSummary) -> None:
+    def record_search(self, summary: RootSummary) -> None:
         """Record what the search found before the next choice."""
-        self._searches[len(self._choices)] = {"values": found.values, "top": found.top}
+        self._searches[len(self._choices)] = {"values": summary.values, "top": summary.top}
         now = self._clock()
         if now >= self._due:
             self._write_live_file(None)
-            self._due = self._clock() + max(WRITE_INTERVAL_S, (self._clock() - now) / TIME_SHARE_MAX)
+            write_s = self._clock() - now
+            self._due = self._clock() + max(WRITE_INTERVAL_S, write_s / TIME_SHARE_MAX)
 
     def finish_game(self, *, winner: int, reason: str, plies: int) -> None:
         """Save the game, which has ended; `winner` is an agent."""

@@ -37,9 +37,9 @@ class SeatInfo(PlayApiModel):
 
     name: Annotated[str, AfterValidator(short_player_name)]
     sha256: str | None = None  # None: a person
-    version: int | None = None  # of a net
+    version: int | None = None  # the net's version
     sims: int | None = None  # simulations per decision
-    seconds: float | None = None  # of search per decision, in place of `sims`; both None: plays without a search
+    seconds: float | None = None  # search time per decision, instead of `sims`; with neither, there is no search
     search: Annotated[int, Field(exclude_if=lambda version: version == 1)] = 1  # version of the search
 
 
@@ -108,7 +108,7 @@ class SearchedPly(PlayApiModel):
 
     text: str
     cells: tuple[int, ...]
-    prior: float  # share that the net gave it at first glance
+    prior: float  # the net's probability for it, before the search
     visits: int
 
 
@@ -146,20 +146,20 @@ class LegalPly(PlayApiModel):
     from_: Annotated[int | None, Field(alias="from")]  # the stack or marker that acts or pays
     over: int | None  # the captured stack
     to: int | None
-    cells: tuple[int, ...]  # of a line or region; of a slide that costs a ring: the stack that gives it up
+    cells: tuple[int, ...]  # the cells of a line or region, or the stack that pays a ring for a slide
 
 
 class PlayState(GameRecording):
     """A game in play."""
 
     to_move: int | None  # None: it is over
-    thinking: bool  # a computer player computes
+    thinking: bool  # a computer player is choosing its move
     phase: Phase
     asks: str  # what to do now
     legal: tuple[LegalPly, ...]  # empty unless a person is to move
     may_undo: bool
     may_take_back: bool = False  # a person has made a choice, and the game is not over
-    changes: int  # of the game so far: a response with fewer is older
+    changes: int  # counts the changes to the game, so a response with fewer is older
 
 
 class HintResponse(PlayApiModel):
@@ -182,15 +182,16 @@ class PlayerRating(PlayApiModel):
 
     elo: float | None = None  # on the game's ladder; None: not rated on it
     elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None  # of a net without `elo`; the two are not comparable
-    vs_bundled: BundledNetResult | None = None  # of a present or former champion
-    weaker_than_bundled: bool = False  # measurably; until a champion is rated, as its latest rated predecessor
+    old_scale_elo: float | None = None  # set for a net without `elo`; the two are not comparable
+    vs_bundled: BundledNetResult | None = None  # set for a present or former champion
+    # Whether it is measurably weaker. An unrated champion inherits this from its latest rated predecessor.
+    weaker_than_bundled: bool = False
 
 
 class OpponentRow(PlayerRating):
     """An opponent."""
 
-    who: str  # to be named in `POST /play`
+    who: str  # the name to use in `POST /play`
     name: str
     version: int | None
     elo: float | None
@@ -240,11 +241,11 @@ class Mistake(PlayApiModel):
 
     ply: int
     seat: int
-    chance: float  # after the ply
+    chance: float  # win chance after the ply
     better: str
     better_chance: float
     better_says: str  # the better ply and the rest of its turn, to follow the name of a player
-    level: str = ""  # the chances are wins in games that this level played out; "": they are the expert's search
+    level: str = ""  # the level whose playouts gave the chances; "" if they come from the expert's search
     better_plies: tuple[PlyDetails, ...] = ()  # the turn that `better_says` describes
 
 
@@ -262,7 +263,7 @@ class PuzzleOption(PlayApiModel):
     ply: LegalPly
     changes: dict[int, str]
     standing: tuple[SeatScore, ...]
-    chance: float  # to win afterwards
+    chance: float  # win chance after the ply
 
 
 class Puzzle(PlayApiModel):
@@ -315,7 +316,7 @@ def newest_first_key(row: GameMetadata) -> tuple[float, str]:
 
 
 def format_cursor(at: float, game_id: str) -> str:
-    """The cursor of the page that begins after a game; with an empty id, with the games of that time."""
+    """Return the cursor of the page after a game. With an empty id, the page includes all games at time `at`."""
     return f"{at!r}_{game_id}"
 
 
@@ -326,7 +327,11 @@ def parse_cursor(cursor: str) -> tuple[float, str]:
 
 
 def paginate_games(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
-    """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
+    """Build a page from the newest `limit` rows.
+
+    `rows` is complete only up to the cursor `end`, so rows beyond it are dropped. An empty `end` means that there are
+    no further games.
+    """
     games = sorted(rows, key=newest_first_key)
     if end:
         at, game_id = parse_cursor(end)

@@ -13,16 +13,20 @@ EFFORT_DIVISORS = (256, 16, 1)  # low efforts come first: they are fast, and fin
 
 
 def extend_winning_line(root: GameBatch, branch: RootBranch) -> list[int]:
-    """The line of a branch from the only game of `root`, with the winner's last turn if its result is proven."""
+    """Return a branch's line, extended by the winner's last turn if the win is proven. `root` holds one game."""
     line = list(branch.line)
     if max(branch.values) < 1:
         return line
+
     game = root.copy([0])
     game.advance()
     for decision in line:
         game.apply([decision])
         game.advance()
-    while not game.over[0] and (step := _find_winning_step(game)) is not None:
+    while not game.over[0]:
+        step = _find_winning_step(game)
+        if step is None:
+            break
         decision, game = step
         line.append(decision)
     return line
@@ -35,13 +39,17 @@ def _find_winning_step(game: GameBatch) -> tuple[int, GameBatch] | None:
     effort_max = EFFORT_MAX * MID_TURN_FACTOR // (1 if board.cell_count <= CELLS else LARGE_BOARD_DIVISOR)
     if not can_win_this_turn(board, players, game.states, effort_max)[0]:
         return None
+
     decisions = game.legal().ids
     children = game.copy([0] * len(decisions))
     children.apply(decisions)
     children.advance()
     keeps_seats = (children.agent_of_seat == game.agent_of_seat).all(axis=1)
-    if len(won := np.flatnonzero(keeps_seats & (children.winner == game.mover[0]))):
-        return int(decisions[won[0]]), children.copy(won[:1])
+    wins = np.flatnonzero(keeps_seats & (children.winner == game.mover[0]))
+    if len(wins):
+        return int(decisions[wins[0]]), children.copy(wins[:1])
+
+    # No decision wins at once, so find one after which the solver still finds a win in this turn.
     in_turn = np.flatnonzero(keeps_seats & ~children.over & (children.states[:, at.TURN] == game.states[0, at.TURN]))
     for divisor in EFFORT_DIVISORS:
         for child in in_turn.tolist():

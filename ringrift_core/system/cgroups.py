@@ -32,7 +32,7 @@ class CgroupMount:
 
     folder: str
     top: str = "/"  # the group whose files are in `folder`
-    controllers: frozenset[str] = frozenset()  # of version 1; version 2 has one hierarchy for all controllers
+    controllers: frozenset[str] = frozenset()  # version 1 only; version 2 has one hierarchy for all controllers
 
 
 # Searched in addition: sandboxes may provide these folders without listing a mount of type cgroup.
@@ -48,8 +48,8 @@ class CgroupStats:
 
     quota_cores: float | None = None  # quota in CPU seconds per second
     cpus: int | None = None  # number of CPUs that its processes may run on
-    cpu_used_s: float | None = None  # since the group was made
-    cpu_throttled_s: float | None = None  # the same for the time in which its quota stopped processes that could run
+    cpu_used_s: float | None = None  # total since the group was created
+    cpu_throttled_s: float | None = None  # total time for which the quota stopped runnable processes
     memory_bytes: int | None = None
     memory_used_bytes: int = 0  # without memory that the kernel can reclaim
     oom_kills: int | None = None  # processes that the kernel has ended because memory ran out
@@ -71,17 +71,20 @@ def cgroup_folders(mountinfo: str, cgroup: str) -> tuple[str, ...]:
         match line.split(":", 2):
             case [_, controllers, path]:
                 paths |= dict.fromkeys(controllers.split(","), path)
+
+    # List the process's own group and its ancestors under each mount. The dict removes duplicates in order.
     folders = dict[str, None]()
     for mount in (*_parse_mounts(mountinfo), *DEFAULT_MOUNTS):
-        own = next((paths[name] for name in mount.controllers or {""} if name in paths), "/")
-        below = _path_below_mount(own, mount.top)
-        folders |= dict.fromkeys("/".join((mount.folder, *below[:depth])) for depth in range(len(below), -1, -1))
+        group_path = next((paths[name] for name in mount.controllers or {""} if name in paths), "/")
+        parts = _path_below_mount(group_path, mount.top)
+        folders |= dict.fromkeys("/".join((mount.folder, *parts[:depth])) for depth in range(len(parts), -1, -1))
     return tuple(folders)
 
 
-def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
+def parse_cgroup(contents: Mapping[str, str]) -> CgroupStats:
     """Parse a group from the contents of its files, by file name; any of them may be missing."""
-    files = {**dict.fromkeys(FILES, ""), **found}
+    files = {**dict.fromkeys(FILES, ""), **contents}
+
     quota, period = [*files["cpu.max"].split(), "", ""][:2]
     quota_us = _parse_limit(quota) or _parse_limit(files["cpu.cfs_quota_us"])
     period_us = _parse_limit(period) or _parse_limit(files["cpu.cfs_period_us"])
@@ -90,24 +93,26 @@ def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
     used_ns = _parse_limit(files["cpuacct.usage"])
     throttled_us = usage.get("throttled_usec")
     throttled_ns = usage.get("throttled_time")
+
     memory = _parse_counters(files["memory.stat"])
     limits = [
         _parse_limit(files["memory.max"]),
         _parse_limit(files["memory.limit_in_bytes"]),
         memory.get("hierarchical_memory_limit"),  # version 1: covers groups above that a container cannot see
     ]
-    used = (
+    usages = (
         current - sum(memory.get(kind, 0) for kind in kinds)
         for name, kinds in RECLAIMABLE.items()
         if (current := _parse_limit(files[name])) is not None
     )
+
     return CgroupStats(
         quota_cores=quota_us / period_us if quota_us and period_us else None,
         cpus=_count_cpus_in_list(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
         cpu_used_s=_to_seconds(used_us, used_ns),
         cpu_throttled_s=_to_seconds(throttled_us, throttled_ns),
-        memory_bytes=min((it for it in limits if it is not None), default=None),
-        memory_used_bytes=max(0, next(used, 0)),
+        memory_bytes=min((limit for limit in limits if limit is not None), default=None),
+        memory_used_bytes=max(0, next(usages, 0)),
         oom_kills=_parse_counters(files["memory.events"] or files["memory.oom_control"]).get("oom_kill"),
     )
 
@@ -118,8 +123,8 @@ def _parse_mounts(mountinfo: str) -> Iterator[CgroupMount]:
         match mount_part.split(), kind.split():
             case [_, _, _, top, folder, *_], ["cgroup2", *_]:
                 yield CgroupMount(folder, top)
-            case [_, _, _, top, folder, *_], ["cgroup", _, options] if wanted := CONTROLLERS & {*options.split(",")}:
-                yield CgroupMount(folder, top, wanted)
+            case [_, _, _, top, folder, *_], ["cgroup", _, options] if names := CONTROLLERS & {*options.split(",")}:
+                yield CgroupMount(folder, top, names)
 
 
 def _path_below_mount(path: str, top: str) -> tuple[str, ...]:
@@ -154,7 +159,7 @@ def _to_seconds(microseconds: int | None, nanoseconds: int | None) -> float | No
 
 
 def _parse_limit(text: str) -> int | None:
-    """A count; None for `max`, -1 and an empty text, which all mean no limit."""
+    """Parse a count. Return None for `max`, -1 and an empty text, which all mean no limit."""
     text = text.strip()
     return int(text) if text.isdecimal() else None
 
@@ -167,7 +172,7 @@ def _read_cgroup_files(folder: str) -> dict[str, str]:
 
 
 def _read_kernel_file(path: str) -> str:
-    """The content of a file that the kernel makes; without a file object, because a node reads many every second."""
+    """Read a kernel file, or return "" on errors. Avoids file objects, because a node reads many every second."""
     try:
         file = os.open(path, os.O_RDONLY)
     except OSError:

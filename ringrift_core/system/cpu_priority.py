@@ -18,7 +18,10 @@ ATTEMPTS = 30
 def lower_priority(nice: int = NICE) -> None:
     """Raise the nice value of this process to at least `nice`, and that of its session if it leads one."""
     nice = os.nice(max(0, nice - os.nice(0)))
-    for _ in range(ATTEMPTS if os.getsid(0) == os.getpid() else 0):
+    is_session_leader = os.getsid(0) == os.getpid()
+    if not is_session_leader:
+        return
+    for _ in range(ATTEMPTS):
         try:
             AUTOGROUP.write_text(str(nice), encoding="ascii")
         except BlockingIOError:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from ringrift_core.system.cgroups import FS_ROOT, read_cgroups
 
-MEASURE_S = 30.0  # over which a share is measured: a quota works in periods of 0.1 s, heat comes and goes
+MEASURE_S = 30.0  # length of a measurement: a quota works in periods of 0.1 s, and heat comes and goes
 # Milliseconds in which the whole processor was slowed by heat; only Linux on Intel processors counts them
 HEAT_FILE = "sys/devices/system/cpu/cpu0/thermal_throttle/package_throttle_total_time_ms"
 
@@ -18,15 +18,15 @@ class ThrottlingMeasurement:
     """What has slowed the processor down recently; None: not known yet, or the system does not report it."""
 
     quota_cores: float | None = None  # CPU seconds per second that the tightest quota allows
-    stopped_share: float | None = None  # of the time in which processes could run: how much the quota stopped them
-    hot_share: float | None = None  # of the time: how long the processor was slowed by heat
+    stopped_share: float | None = None  # share of their runnable time in which the quota stopped processes
+    hot_share: float | None = None  # share of the time in which heat slowed the processor
 
 
 NO_THROTTLING = ThrottlingMeasurement()
 
 
 class _CounterSample(NamedTuple):
-    """Counters at a time; they only grow."""
+    """One reading of the cumulative counters."""
 
     at: float
     used_s: float | None
@@ -35,7 +35,7 @@ class _CounterSample(NamedTuple):
 
 
 class ThrottlingMeter:
-    """Measures over periods of MEASURE_S; for one thread at a time, since it reads files."""
+    """Measures throttling over periods of MEASURE_S. It reads files, and is for one thread at a time."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic, root: Path = FS_ROOT) -> None:
         self._clock = clock
@@ -49,11 +49,13 @@ class ThrottlingMeter:
         before = self._sample
         if before is not None and now - before.at < MEASURE_S:
             return self._latest
-        limited = [group for group in read_cgroups(self._root) if group.quota_cores]
-        tightest = min(limited, key=lambda it: it.quota_cores or 0.0, default=None)
+
+        quota_groups = [group for group in read_cgroups(self._root) if group.quota_cores]
+        tightest = min(quota_groups, key=lambda group: group.quota_cores or 0.0, default=None)
         used_s = None if tightest is None else tightest.cpu_used_s
         stopped_s = None if tightest is None else tightest.cpu_throttled_s
-        self._sample = after = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
+        after = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
+        self._sample = after
         if before is not None:
             quota = None if tightest is None else tightest.quota_cores
             stopped_share = _quota_throttled_share(before, after)

@@ -61,9 +61,9 @@ def oom_kill_count(root: Path = FS_ROOT) -> int:
 
     Only those in the control group of this process count, or all of the machine where no group counts them.
     """
-    counted = next((it.oom_kills for it in read_cgroups(root) if it.oom_kills is not None), None)
-    if counted is not None:
-        return counted
+    group_kills = next((group.oom_kills for group in read_cgroups(root) if group.oom_kills is not None), None)
+    if group_kills is not None:
+        return group_kills
     try:
         lines = (root / "proc/vmstat").read_text(encoding="ascii").splitlines()
     except OSError:
@@ -90,10 +90,12 @@ class CpuUtilizationMeter:
             now = self._clock()
             used_s, cores = self._read_cpu_usage()
             if self._sample is not None:
-                passed_s = now - self._sample[0]
+                previous_at, previous_used_s = self._sample
+                passed_s = now - previous_at
                 if passed_s < SAMPLE_INTERVAL_MIN_S:
                     return self._percent
-                self._percent = min(100.0, max(0.0, 100 * (used_s - self._sample[1]) / (passed_s * cores)))
+                percent = 100 * (used_s - previous_used_s) / (passed_s * cores)
+                self._percent = min(100.0, max(0.0, percent))
             self._sample = (now, used_s)
             return self._percent
 
@@ -104,14 +106,16 @@ class CpuUtilizationMeter:
         """
         cpus = _allowed_cpus()
         groups = read_cgroups(self._root)
-        quota = min((it.quota_cores for it in groups if it.quota_cores), default=float("inf"))
-        limited_first = sorted(groups, key=lambda it: it.quota_cores != quota)  # v1 may count in another hierarchy
-        used_s = next((it.cpu_used_s for it in limited_first if it.cpu_used_s is not None), None)
+        quota = min((group.quota_cores for group in groups if group.quota_cores), default=float("inf"))
+        # Prefer the limited group's own counter, but version 1 may count in another hierarchy.
+        limited_first = sorted(groups, key=lambda group: group.quota_cores != quota)
+        used_s = next((group.cpu_used_s for group in limited_first if group.cpu_used_s is not None), None)
         if quota < len(cpus) and used_s is not None:
             return used_s, quota
+
         times = psutil.cpu_times(percpu=True)
-        allowed = [it for number, it in enumerate(times) if number in cpus] or times
-        return sum(getattr(it, kind, 0.0) for it in allowed for kind in BUSY_CPU_TIMES), len(allowed)
+        allowed_times = [cpu for number, cpu in enumerate(times) if number in cpus] or times
+        return sum(getattr(cpu, kind, 0.0) for cpu in allowed_times for kind in BUSY_CPU_TIMES), len(allowed_times)
 
 
 def _allowed_cpus() -> set[int]:

@@ -41,8 +41,9 @@ from ringrift_core.training.replay_window.window_builder import ShardReader, bui
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 CALLERS = 3  # threads that feed the GPU with ready positions
-COMPARED = 64  # positions; few, because the CPU evaluates them too
-MEASURE_S = 2.0  # of each speed
+COMPARED = 64  # positions compared with the CPU's results; few, because the CPU is slow
+MEASURE_S = 2.0  # duration of each speed measurement
+WARMUP_CALLS = 3
 READY = 8  # batches that training uses in turn
 WEIGHT = 0.02  # standard deviation of weights that are zero in a new net: zeros would compute faster
 
@@ -51,8 +52,8 @@ def main() -> int:
     """Write the report."""
     exit_with_parent(lambda: sys.exit(1))
     spec = NetBenchmarkSpec.model_validate_json(Path(sys.argv[1]).read_text(encoding="utf-8"))
-    found = {"sha256": write_random_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
-    print(json.dumps({"event": "done", **found}), flush=True)  # noqa: T201 - the protocol of a job
+    report = {"sha256": write_random_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
+    print(json.dumps({"event": "done", **report}), flush=True)  # noqa: T201 - the protocol of a job
     return 0
 
 
@@ -67,7 +68,7 @@ def write_random_net(spec: NetBenchmarkSpec) -> str:
 
 
 def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmarkResult:
-    """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
+    """Measure the net's accuracy and speed on the GPU. Errors of PyTorch are returned in `trouble`."""
     if not cuda_devices.gpu_count():
         return NetBenchmarkResult(trouble=explain_missing_gpu())
     key = ConfigKey.parse(spec.game)
@@ -113,17 +114,21 @@ def explain_cuda_error(error: str) -> str:
 
 
 def output_error_against_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
-    """The largest difference of a probability from that of the CPU; with a trained net, if one comes with RingRift."""
-    with suppress(RulesError):  # none for this game
+    """Return the largest difference between a GPU and a CPU probability, by precision.
+
+    If the game has a bundled net, that trained net is used instead of `net`.
+    """
+    with suppress(RulesError):  # the game has no bundled net
         net = load_checkpoint(expert_net_path(key), key).net
     positions = random_positions(net, COMPARED)
     expected = NetEvaluator(net).evaluate(positions)
-    found = {}
+    errors = {}
     for name, dtype in GPU_PRECISIONS.items():
         actual = NetEvaluator(net, device, dtype, COMPARED).evaluate(positions)
-        policies = np.abs(policy_softmax(actual, positions) - policy_softmax(expected, positions)).max()
-        found[name] = float(max(policies, np.abs(actual.values - expected.values).max()))
-    return found
+        policy_error = np.abs(policy_softmax(actual, positions) - policy_softmax(expected, positions)).max()
+        value_error = np.abs(actual.values - expected.values).max()
+        errors[name] = float(max(policy_error, value_error))
+    return errors
 
 
 def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, precision: str) -> float:
@@ -139,30 +144,35 @@ def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, preci
 
 
 def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
-    """Samples per second of training steps on batches that lie on the GPU, by precision."""
+    """Measure training in samples per second, by precision, on batches that are already on the GPU."""
     key = ConfigKey.parse(spec.game)
     store = ShardReader((spec.shards,))
     stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
-    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as made:
-        ready = list(itertools.islice(made, READY))
-    found = {}
+    with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as feed:
+        ready_batches = list(itertools.islice(feed, READY))
+
+    speeds = {}
     for precision in GPU_PRECISIONS:
         settings = TrainerSettings(steps=1 << 30)
         trainer = Trainer(net, settings, device, bf16=precision == "bf16", fp16=precision == "fp16")
-        batches = itertools.cycle(ready)
-        found[precision] = measure_throughput(
+        batches = itertools.cycle(ready_batches)
+        speeds[precision] = measure_throughput(
             lambda: trainer.step(*next(batches)),  # noqa: B023 - called within this iteration
             spec.batch,
             lambda: cuda_devices.synchronize(device),
         )
-    return found
+    return speeds
 
 
 def measure_throughput(once: Callable[[], object], amount: int, finish: Callable[[], None]) -> float:
-    """How much is done per second when `once` does an `amount`; its first calls load kernels and do not count."""
-    for _ in range(3):
+    """Return the items per second, where each call of `once` processes `amount` items.
+
+    `finish` waits for queued work. The first calls load kernels and are not timed.
+    """
+    for _ in range(WARMUP_CALLS):
         once()
     finish()
+
     started = perf_counter()
     calls = sum(1 for _ in repeat_until_deadline(started + MEASURE_S, once))
     finish()
@@ -170,7 +180,7 @@ def measure_throughput(once: Callable[[], object], amount: int, finish: Callable
 
 
 def repeat_until_deadline(end: float, once: Callable[[], object]) -> Iterator[object]:
-    """The results of calls until a time, at least one."""
+    """Call `once` until the time `end`, at least one time, and yield its results."""
     yield once()
     while perf_counter() < end:
         yield once()

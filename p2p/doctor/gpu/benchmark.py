@@ -42,28 +42,32 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.system.resources import usable_cores
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
-GAMES = 400  # of the heuristic, to learn from
-PASSES, SAMPLES = 1000.0, 1 << 40  # enough that training never finishes on its own
+GAMES = 400  # heuristic games that serve as training data
+# Large enough that training never finishes on its own.
+PASSES = 1000.0
+SAMPLES = 1 << 40
+STEPS = 1 << 30
 AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
-END_S = 1.0  # until the driver has forgotten processes that ended
-IDLE_PROBES, IDLE_PROBE_S = 8, 0.25  # of the GPUs before anything runs there
+END_S = 1.0  # time for the driver to forget processes that have ended
+IDLE_PROBES = 8  # readings of each GPU's load before the benchmark starts
+IDLE_PROBE_S = 0.25  # interval between those readings
 
 ResultsByGpu = dict[str, dict[str, FactModel | None]]  # by UUID of the GPU, then by field of GpuMeasurement
 
 
 @dataclass(frozen=True, slots=True)
 class GpuBenchmarkPlan:
-    """What is measured, and for how long; all of it within ten minutes."""
+    """What to measure, and for how long. The defaults finish within ten minutes."""
 
     game: str = "hex8_2p"
     size: str = "small"
-    begin_s: float = 240.0  # at most, for games and a net; on a new machine the rules are compiled first
-    total_s: float = 585.0  # at most, for all; the net alone has what the others leave, because it may be compiled
-    start_s: float = 60.0  # at most, until all jobs of a kind compute
-    settle_s: float = 25.0  # until selfplay has most of its games in play
+    begin_s: float = 240.0  # limit for generating games and a net; a new machine compiles the rules first
+    total_s: float = 585.0  # overall limit; the bare net gets all spare time, because it may be compiled
+    start_s: float = 60.0  # limit for all jobs of a kind to start computing
+    settle_s: float = 25.0  # time for selfplay to get most of its games under way
     measure_s: float = 15.0
-    limit_s: float = 20.0  # at most, for one measurement of speed or memory
-    net_changes: int = 5  # before training starts, and again beside it
+    limit_s: float = 20.0  # limit for one measurement of speed or memory
+    net_changes: int = 5  # how often selfplay switches nets before training starts, and again during it
     job_command: Sequence[str] = JOB_COMMAND
     net_command: Sequence[str] = NET_COMMAND
 
@@ -87,7 +91,7 @@ class GpuBenchmark:
     def __init__(
         self, settings: Settings, plan: GpuBenchmarkPlan, folder: Path, probe: GpuProbe, announce: Callable[[str], None]
     ) -> None:
-        """`folder` is empty, and the caller removes it."""
+        """Work in the empty `folder`, which the caller removes afterwards."""
         self._settings = settings
         self._plan = plan
         self._folder = NodeFolder(folder)
@@ -104,28 +108,34 @@ class GpuBenchmark:
         working = [gpu for gpu in before[0].devices if not gpu.trouble]
         if not working:
             return self._build_report((), explain_no_usable_gpu(before[0], self._probe.visible))
+
+        # Sample the load before any job starts, to detect other programs on the GPUs.
         for _ in range(IDLE_PROBES):
             await asyncio.sleep(IDLE_PROBE_S)
             before.append(await asyncio.to_thread(self._probe.look))
-        found: ResultsByGpu | RingriftError
+
+        outcome: ResultsByGpu | RingriftError
         async with (
             self._open_launcher(self._plan.job_command) as jobs,
             self._open_launcher(self._plan.net_command) as nets,
         ):
             monitoring = asyncio.create_task(self._load.run())
             try:
-                found = await self._run_all_stages(jobs, nets, working)
+                outcome = await self._run_all_stages(jobs, nets, working)
             except RingriftError as error:  # raised below, because the launchers would wrap it into a group
-                found = error
+                outcome = error
             finally:
                 monitoring.cancel()
-        if isinstance(found, RingriftError):
-            raise found
+        if isinstance(outcome, RingriftError):
+            raise outcome
+
         await asyncio.sleep(END_S)
         after = await asyncio.to_thread(self._probe.look)
-        gpus = [build_gpu_measurement(gpu, before, after, found.get(gpu.uuid, {}), self._load) for gpu in working]
+        gpus = [build_gpu_measurement(gpu, before, after, outcome.get(gpu.uuid, {}), self._load) for gpu in working]
         broken = [gpu for gpu in before[0].devices if gpu.trouble]
-        gpus += [GpuMeasurement(index=it.index, name=it.name, uuid=it.uuid, net=broken_gpu_result(it)) for it in broken]
+        gpus += [
+            GpuMeasurement(index=gpu.index, name=gpu.name, uuid=gpu.uuid, net=broken_gpu_result(gpu)) for gpu in broken
+        ]
         return self._build_report(tuple(gpus))
 
     async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
@@ -136,12 +146,16 @@ class GpuBenchmark:
             sha256 = await self._generate_games_and_net(jobs, nets)
         except BenchmarkError as error:
             raise BenchmarkError(f"cannot set up the test: {error}") from None
+
         net_s = end - time.monotonic() - plan.jobs_time_limit_s
         self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
-        bare = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
-        usable = [gpu for gpu, net in zip(gpus, bare, strict=True) if not net.trouble]
-        work = await self._run_jobs(jobs, usable, sha256) if usable else {}
-        return {gpu.uuid: {"net": net, **work.get(gpu.uuid, {})} for gpu, net in zip(gpus, bare, strict=True)}
+        net_results = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
+
+        usable = [gpu for gpu, net in zip(gpus, net_results, strict=True) if not net.trouble]
+        job_results = await self._run_jobs(jobs, usable, sha256) if usable else {}
+        return {
+            gpu.uuid: {"net": net, **job_results.get(gpu.uuid, {})} for gpu, net in zip(gpus, net_results, strict=True)
+        }
 
     def _build_report(self, gpus: tuple[GpuMeasurement, ...], problem: str = "") -> GpuBenchmarkReport:
         slots = self._settings.jobs.gpu_slots_per_device
@@ -169,13 +183,15 @@ class GpuBenchmark:
     async def _generate_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
         games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
-        playing = await jobs.start(await self._host.prepare_launch_request(build_benchmark_job("games", games), 1))
-        making = await nets.start(self._build_bare_net_launch("make", only_make=True))
-        made = await self._wait_for_final_report(making, self._plan.begin_s)
-        sha256 = str(made["sha256"])
+        games_process = await jobs.start(
+            await self._host.prepare_launch_request(build_benchmark_job("games", games), 1)
+        )
+        net_process = await nets.start(self._build_bare_net_launch("make", only_make=True))
+        net_report = await self._wait_for_final_report(net_process, self._plan.begin_s)
+        sha256 = str(net_report["sha256"])
         await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))  # selfplay uses both
-        done = await self._wait_for_final_report(playing, self._plan.begin_s)
-        self._decisions_per_game = float(str(done["decisions"])) / GAMES
+        games_report = await self._wait_for_final_report(games_process, self._plan.begin_s)
+        self._decisions_per_game = float(str(games_report["decisions"])) / GAMES
         return sha256
 
     @property
@@ -214,7 +230,7 @@ class GpuBenchmark:
         return NetBenchmarkResult.model_validate(report["net"])
 
     async def _wait_for_final_report(self, child: JobProcess, limit_s: float) -> JobMessage:
-        """The last report of a job that ends on its own; BenchmarkError when it fails or takes too long."""
+        """Wait for a job to end and return its last report. Raises BenchmarkError if it fails or takes too long."""
         monitor = JobMonitor("", child)
         try:
             async with asyncio.timeout(limit_s):
@@ -230,40 +246,40 @@ class GpuBenchmark:
 
     @property
     def _batch_size(self) -> int:
-        chosen = self._settings.training.batch_size
-        return AUTO_BATCH if chosen == "auto" else chosen
+        batch_size = self._settings.training.batch_size
+        return AUTO_BATCH if batch_size == "auto" else batch_size
 
     @property
     def _training_cores(self) -> int:
         return self._settings.training.threads or 1
 
     def _selfplay_task(self, sha256: str) -> SelfplayTask:
-        chosen = self._settings.selfplay
+        selfplay = self._settings.selfplay
         return SelfplayTask(
             game=self._plan.game,
             model=sha256,
-            sims=SIMS_MIN if chosen.sims == "auto" else chosen.sims,
-            cheap_sims=chosen.cheap_sims,
-            full_share=chosen.full_share,
-            opening_max=chosen.opening_max,
-            drawn_decisions=chosen.drawn_decisions,
-            search_version=chosen.search_version,
+            sims=SIMS_MIN if selfplay.sims == "auto" else selfplay.sims,
+            cheap_sims=selfplay.cheap_sims,
+            full_share=selfplay.full_share,
+            opening_max=selfplay.opening_max,
+            drawn_decisions=selfplay.drawn_decisions,
+            search_version=selfplay.search_version,
         )
 
     def _training_task(self, sha256: str) -> TrainingTask:
-        chosen = self._settings.training
+        training = self._settings.training
         return TrainingTask(
             game=self._plan.game,
             parent=sha256,
             seed=1,
-            steps=1 << 30,
+            steps=STEPS,
             rows_made=SAMPLES,
             games_made=GAMES,
             batch=self._batch_size,
             passes=PASSES,
             max_age_hours=0.0,
-            save_every=1 << 30,
-            precision=chosen.precision,
+            save_every=STEPS,
+            precision=training.precision,
         )
 
     async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
@@ -275,31 +291,37 @@ class GpuBenchmark:
             await jobs.close()
 
     async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
-        """As on a node, training starts while selfplay fills the GPUs; it is measured alone at the end."""
+        """Measure selfplay alone, both kinds of job together, and training alone.
+
+        As on a node, training starts while selfplay fills the GPUs.
+        """
         plan = self._plan
         nets = (self._folder.net(sha256), self._random_net_path)
         meter = WorkloadMeter(jobs, self._load, self._batch_size, self._decisions_per_game, plan.start_s, plan.limit_s)
+
         self._announce("3 of 5: measuring selfplay")
         await jobs.start_selfplay(self._selfplay_task(sha256), self._cores)
-        await jobs.wait_until_jobs_satisfy("selfplay", lambda it: it.is_computing, time.monotonic() + plan.start_s)
+        await jobs.wait_until_jobs_satisfy("selfplay", lambda job: job.is_computing, time.monotonic() + plan.start_s)
         await asyncio.sleep(plan.settle_s)
         await jobs.stop_idle_selfplay()
         selfplay = await meter.measure_job_throughput("selfplay", plan.measure_s)
+
         self._announce("4 of 5: measuring selfplay and training together, with changes of net")
-        # also before training: a paused job does not evaluate with its new net, which hides some leaks
+        # Measure before training too: a paused job does not evaluate with its new net, which hides some leaks.
         growth = [await meter.measure_memory_growth(nets, plan.net_changes)]
         deadline = time.monotonic() + plan.start_s
         await jobs.start_training(self._training_task(sha256), plan.size, self._training_cores)
         await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
         growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
-        measurements = (meter.measure_job_throughput(it, plan.measure_s) for it in ("selfplay", "training"))
+        measurements = (meter.measure_job_throughput(kind, plan.measure_s) for kind in ("selfplay", "training"))
         together = await asyncio.gather(*measurements)
+
         self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
         training = await meter.measure_job_throughput("training", plan.measure_s)
 
         def sharing(uuid: str) -> GpuSharingResult | None:
-            if self._settings.uses_slurm:  # which gives each job its own GPUs
+            if self._settings.uses_slurm:  # Slurm gives each job its own GPUs
                 return None
             shared_selfplay, shared_training = (work[uuid] for work in together)
             alone_per_s = training[uuid].per_s
@@ -311,14 +333,17 @@ class GpuBenchmark:
                 growth_per_net_bytes=max((size for phase in growth if (size := phase[uuid]) is not None), default=None),
             )
 
-        return {it: {"selfplay": selfplay[it], "training": training[it], "sharing": sharing(it)} for it in selfplay}
+        return {
+            uuid: {"selfplay": selfplay[uuid], "training": training[uuid], "sharing": sharing(uuid)}
+            for uuid in selfplay
+        }
 
 
-def explain_no_usable_gpu(found: GpuSnapshot, visible: str | None) -> str:
+def explain_no_usable_gpu(snapshot: GpuSnapshot, visible: str | None) -> str:
     """Why no GPU can be measured; "" if the machine has none."""
-    broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in found.devices]
-    if found.trouble or broken:
-        return found.trouble or broken[0]
+    broken = [f"GPU {gpu.index} cannot be used ({gpu.trouble}); see dmesg" for gpu in snapshot.devices]
+    if snapshot.trouble or broken:
+        return snapshot.trouble or broken[0]
     return "" if visible is None else f"CUDA_VISIBLE_DEVICES is {visible!r} and hides all GPUs; unset it"
 
 
@@ -326,12 +351,17 @@ def build_gpu_measurement(
     gpu: Gpu,
     before: Sequence[GpuSnapshot],
     after: GpuSnapshot,
-    found: Mapping[str, FactModel | None],
+    results: Mapping[str, FactModel | None],
     load: GpuLoadMonitor,
 ) -> GpuMeasurement:
-    """A GPU with what was `found` there, and with those who used it before and after, when no job of ours ran."""
-    programs = {it.pid: it for probed in (after, *before) for it in probed.programs if it.uuid == gpu.uuid}
-    readings = [it for probed in before[1:] for it in probed.devices if it.uuid == gpu.uuid]
+    """Combine a GPU's results with its use by other programs `before` and `after` the benchmark."""
+    programs = {
+        program.pid: program
+        for snapshot in (after, *before)
+        for program in snapshot.programs
+        if program.uuid == gpu.uuid
+    }
+    readings = [device for snapshot in before[1:] for device in snapshot.devices if device.uuid == gpu.uuid]
     return GpuMeasurement(
         index=gpu.index,
         name=gpu.name,
@@ -340,18 +370,19 @@ def build_gpu_measurement(
         memory_free_bytes=gpu.memory_free_bytes,
         load_before=mean_utilization(readings),
         programs=tuple(
-            ForeignGpuProcess(pid=it.pid, name=it.name, memory_bytes=it.memory_bytes) for it in programs.values()
+            ForeignGpuProcess(pid=program.pid, name=program.name, memory_bytes=program.memory_bytes)
+            for program in programs.values()
         ),
         heat=load.thermal_stats(gpu.uuid),
-    ).model_copy(update=dict(found))
+    ).model_copy(update=dict(results))
 
 
 def broken_gpu_result(gpu: Gpu) -> NetBenchmarkResult:
-    """What is known of a net on a GPU that the driver reports as broken."""
+    """Build the failed result for a GPU that the driver reports as broken."""
     return NetBenchmarkResult(trouble=f"it cannot be used ({gpu.trouble}); check dmesg and restart the machine")
 
 
 def count_ringrift_jobs_on_host() -> int:
     """How many jobs of RingRift run on this machine, for any user."""
-    found = psutil.process_iter(["cmdline"])
-    return sum(any(arg.startswith("ringrift_core.jobs") for arg in it.info["cmdline"] or ()) for it in found)
+    command_lines = (process.info["cmdline"] or () for process in psutil.process_iter(["cmdline"]))
+    return sum(any(arg.startswith("ringrift_core.jobs") for arg in command) for command in command_lines)

@@ -1,4 +1,4 @@
-"""Checks what was measured on GPUs: speed, sharing and memory, and causes with the figure that proves each. Pure."""
+"""Turns GPU measurements into check results on speed, sharing and memory, and explains failures. No I/O."""
 
 from collections.abc import Iterator
 from math import ceil
@@ -7,52 +7,52 @@ from managers.runtime.condition import Condition
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.gpu.results import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
 
-SELFPLAY_BUSY = 0.9  # pass marks: share of the time in which the GPU computes
+SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
 TRAINING_BUSY = 0.7
-# of probabilities; with shipped nets bf16 differs by up to 0.012 on a CPU
+# Allowed error of a probability. With the bundled nets, bf16 differs by up to 0.012 on a CPU.
 TOLERANCES = {"fp32": 0.01, "bf16": 0.05, "fp16": 0.05}
 FASTER = 1.1  # another precision is worth a line if it is faster by this factor
 FP16_FASTER = 1.25  # the same for fp16, which tuning chooses only for a clear gain
 FOREIGN_LOAD = 0.05  # share of the time in which other programs may compute
-FOREIGN_BYTES = 500_000_000  # of memory that another program may have
-RESERVED_BYTES = 2_000_000_000  # that a driver may keep for itself
-HOT_SHARE = 0.1  # of the time in which heat may slow a GPU down
-CORES_BUSY = 0.7  # of a job's core: below it, the job is waiting for something other than its core
+FOREIGN_BYTES = 500_000_000  # GPU memory that another program may use
+RESERVED_BYTES = 2_000_000_000  # GPU memory that a driver may keep for itself
+HOT_SHARE = 0.1  # share of the time in which heat may throttle a GPU
+CORES_BUSY = 0.7  # a job that uses less of its core is waiting for something else
 MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
-TRAINING_SHARE_MIN = 0.8  # of its speed alone
+TRAINING_SHARE_MIN = 0.8  # share of its speed that training must keep beside selfplay
 BUSY_MIN = 0.9
-SELFPLAY_SHARE_MAX = 0.2  # of its speed alone; beside a slow run, selfplay with more has not yielded
+SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more of its speed beside a slow run has not yielded
 MB = 1_000_000
 GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
 GB = 1e9
 
 
-def assess_gpu_benchmark(found: GpuBenchmarkReport) -> tuple[Condition, ...]:
-    """A line for each check and for each cause."""
-    if found.trouble or not found.gpus:
-        return (fail("gpu", found.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
-    return tuple(line for gpu in found.gpus for line in assess_gpu_measurement(gpu, found))
+def assess_gpu_benchmark(report: GpuBenchmarkReport) -> tuple[Condition, ...]:
+    """Return the results of all checks on all GPUs, with the causes of failures."""
+    if report.trouble or not report.gpus:
+        return (fail("gpu", report.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
+    return tuple(line for gpu in report.gpus for line in assess_gpu_measurement(gpu, report))
 
 
-def has_usable_gpu(found: GpuBenchmarkReport) -> bool:
+def has_usable_gpu(report: GpuBenchmarkReport) -> bool:
     """Whether a net computes on any GPU."""
-    return any(not gpu.net.trouble for gpu in found.gpus)
+    return any(not gpu.net.trouble for gpu in report.gpus)
 
 
-def assess_gpu_measurement(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
-    """The lines about one GPU."""
+def assess_gpu_measurement(gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Iterator[Condition]:
+    """Yield the results of all checks on one GPU."""
     name = f"GPU {gpu.index}"
     yield assess_gpu_matches_cpu(f"{name} net", gpu)
     yield from report_foreign_gpu_use(f"{name} programs", gpu)
     if gpu.net.trouble:
         return
-    yield from warn_if_fp32_is_slower(f"{name} precision", gpu, found)
+    yield from warn_if_fp32_is_slower(f"{name} precision", gpu, report)
     busy = estimate_utilization(gpu.selfplay, gpu.net.best_positions_per_s)
     yield assess_selfplay_gpu_use(f"{name} selfplay", gpu, busy)
     if busy < SELFPLAY_BUSY and not gpu.selfplay.trouble:
-        yield explain_gpu_underuse(f"{name} cause", gpu, busy, found)
-    yield assess_training_gpu_use(f"{name} training", gpu, found)
+        yield explain_gpu_underuse(f"{name} cause", gpu, busy, report)
+    yield assess_training_gpu_use(f"{name} training", gpu, report)
     yield from assess_gpu_sharing(name, gpu)
     if gpu.heat.slowed_share >= HOT_SHARE:
         degrees = "overheated" if gpu.heat.celsius is None else f"reached {gpu.heat.celsius} °C"
@@ -61,23 +61,30 @@ def assess_gpu_measurement(gpu: GpuMeasurement, found: GpuBenchmarkReport) -> It
 
 
 def estimate_utilization(work: JobThroughput, bare_per_s: float) -> float:
-    """The share of the time in which a GPU computed; by its speed if the driver does not report it."""
+    """Return the share of the time in which a GPU computed.
+
+    If the driver does not report it, it is estimated from the jobs' speed relative to the bare net.
+    """
     if work.busy_share is not None:
         return work.busy_share
     return min(1.0, work.per_s / bare_per_s) if bare_per_s else 0.0
 
 
 def assess_gpu_matches_cpu(name: str, gpu: GpuMeasurement) -> Condition:
-    """Whether the net computes there, with the results of the CPU."""
+    """Check that the net runs on the GPU and gives the same results as on the CPU."""
     if gpu.net.trouble:
         return fail(name, f"{gpu.name}: {gpu.net.trouble}")
-    most = ", ".join(f"{difference:.4f} in {precision}" for precision, difference in gpu.net.differences.items())
-    wrong = [it for it, difference in gpu.net.differences.items() if not difference <= TOLERANCES[it]]  # nan is wrong
-    if wrong:
-        allowed = ", ".join(f"{TOLERANCES[it]:g} in {it}" for it in wrong)
-        text = f"{gpu.name}: incorrect results: they differ from the CPU's by up to {most} (tolerance: {allowed})"
+    differences = ", ".join(f"{difference:.4f} in {precision}" for precision, difference in gpu.net.differences.items())
+    # `not <=` also catches NaN.
+    failed_precisions = [
+        precision for precision, difference in gpu.net.differences.items() if not difference <= TOLERANCES[precision]
+    ]
+    if failed_precisions:
+        tolerances = ", ".join(f"{TOLERANCES[precision]:g} in {precision}" for precision in failed_precisions)
+        text = f"{gpu.name}: incorrect results: they differ from the CPU's by up to {differences}"
+        text += f" (tolerance: {tolerances})"
         return fail(name, text, "do not use this GPU until a different driver or PyTorch version fixes the problem")
-    return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {most})")
+    return ok(name, f"{gpu.name}: same results as the CPU (largest difference: {differences})")
 
 
 def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
@@ -94,34 +101,38 @@ def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Cond
     return ok(name, text)
 
 
-def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, found: GpuBenchmarkReport) -> Condition:
-    """The cause for a GPU that waits for selfplay."""
+def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, report: GpuBenchmarkReport) -> Condition:
+    """Explain why selfplay does not keep a GPU busy."""
     work = gpu.selfplay
-    possible = max(1, found.cores // sum(not it.net.trouble for it in found.gpus))
-    wanted = possible if found.slots is None else min(found.slots, possible)
+    usable_gpus = sum(not device.net.trouble for device in report.gpus)
+    cores_per_gpu = max(1, report.cores // usable_gpus)
+    jobs_wanted = cores_per_gpu if report.slots is None else min(report.slots, cores_per_gpu)
     jobs = format_job_count(work.jobs)
-    if work.jobs < wanted and work.limit != "load":
-        return explain_few_selfplay_jobs(name, gpu, wanted)
-    if wanted < possible:
-        limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {found.slots})"
-        text = f"{limit}, but {possible} cores are free"
+
+    if work.jobs < jobs_wanted and work.limit != "load":
+        return explain_few_selfplay_jobs(name, gpu, jobs_wanted)
+    if jobs_wanted < cores_per_gpu:
+        limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {report.slots})"
+        text = f"{limit}, but {cores_per_gpu} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
     if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
-        text = f"other programs are using the cores: {jobs} had only {work.cores_busy:.1f} of {found.cores} cores"
+        text = f"other programs are using the cores: {jobs} had only {work.cores_busy:.1f} of {report.cores} cores"
         return fail(name, text, "stop the other programs and repeat the test")
     if work.cores_busy < CORES_BUSY * work.jobs:
         text = f"cause unclear: {jobs} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         return fail(name, text, REPORT_BUG)
-    if work.jobs < wanted:
-        text = f"only {jobs} of {wanted} had started; a node keeps adding jobs until the GPU is full"
+    if work.jobs < jobs_wanted:
+        text = f"only {jobs} of {jobs_wanted} had started; a node keeps adding jobs until the GPU is full"
         return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
-    needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
-    text = f"{possible} cores are not enough for this GPU: a {found.size} net needs about {needed}"
+
+    # Every allowed job runs and uses its core. Extrapolate linearly to the load that would pass.
+    cores_needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
+    text = f"{cores_per_gpu} cores are not enough for this GPU: a {report.size} net needs about {cores_needed}"
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
 def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
-    """The cause for fewer selfplay jobs than the cores and the settings allow."""
+    """Explain why fewer selfplay jobs ran than the cores and the settings allow."""
     enough = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
         text = "the GPU's compute mode allows only one process"
@@ -132,7 +143,7 @@ def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Co
     return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
 
 
-def assess_training_gpu_use(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Condition:
+def assess_training_gpu_use(name: str, gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Condition:
     """Whether training keeps the GPU busy."""
     work = gpu.training
     bare = gpu.net.best_samples_per_s
@@ -141,31 +152,31 @@ def assess_training_gpu_use(name: str, gpu: GpuMeasurement, found: GpuBenchmarkR
     busy = estimate_utilization(work, bare)
     text = f"{format_utilization(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
     if busy < TRAINING_BUSY:
-        advice = f"raise training.batch_size (it is {found.batch})"
-        if work.cores_busy >= CORES_BUSY * found.threads:  # it waits for samples, which its cores prepare
-            advice = f"set training.threads above {found.threads}, so that more cores prepare samples"
+        advice = f"raise training.batch_size (it is {report.batch})"
+        if work.cores_busy >= CORES_BUSY * report.threads:  # it waits for samples, which its cores prepare
+            advice = f"set training.threads above {report.threads}, so that more cores prepare samples"
         return fail(name, text, f"at least {TRAINING_BUSY:.0%} is expected: {advice}")
     return ok(name, text)
 
 
-def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, found: GpuBenchmarkReport) -> Iterator[Condition]:
-    """Lines for jobs that compute in fp32 although bf16 or fp16 is faster there."""
-    retune = f"delete the folder {found.choices} to rerun the precision benchmark"
-    for what, used, speeds, advice in (
+def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Iterator[Condition]:
+    """Yield a failure for each kind of job that computes in fp32 although bf16 or fp16 is faster."""
+    retune = f"delete the folder {report.choices} to rerun the precision benchmark"
+    for kind, precision, speeds, advice in (
         ("selfplay", gpu.net.precision, gpu.net.positions_per_s, retune),
-        ("training", found.precision, gpu.net.samples_per_s, "set training.precision to auto"),
+        ("training", report.precision, gpu.net.samples_per_s, "set training.precision to auto"),
     ):
         fp32 = speeds.get("fp32", 0.0)
         reduced = "fp16" if speeds.get("fp16", 0.0) > FP16_FASTER * max(fp32, speeds.get("bf16", 0.0)) else "bf16"
         speed = speeds.get(reduced, 0.0)
-        if used == "fp32" and speed > FASTER * fp32 > 0:
-            unit = "positions" if what == "selfplay" else "samples"
+        if precision == "fp32" and speed > FASTER * fp32 > 0:
+            unit = "positions" if kind == "selfplay" else "samples"
             faster = f"{reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
-            yield fail(name, f"{what} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
+            yield fail(name, f"{kind} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
 
 
 def assess_gpu_sharing(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
-    """The lines about a GPU on which both kinds of job ran."""
+    """Yield the checks of speed and memory for a GPU that selfplay and training have shared."""
     if gpu.sharing is not None and not gpu.selfplay.trouble and not gpu.training.trouble:
         yield _assess_shared_gpu_speed(f"{name} sharing", gpu, gpu.sharing)
         yield _assess_memory_growth(f"{name} memory", gpu, gpu.sharing)
@@ -178,11 +189,13 @@ def _assess_shared_gpu_speed(name: str, gpu: GpuMeasurement, sharing: GpuSharing
         return fail(name, f"selfplay failed after a new net or beside training: {sharing.selfplay.trouble}", REPORT_BUG)
     if share is None:
         return warn(name, "training made too few steps to be measured", "rerun the test with a smaller --size")
+
     text = f"beside selfplay, training runs at {share:.0%} of its speed alone"
     if not sharing.selfplay.jobs:
         text = "selfplay leaves the GPU during training"
     if busy is not None:
         text += f", and the GPU is {busy:.0%} busy"
+
     if sharing.selfplay.jobs and share < TRAINING_SHARE_MIN:
         advice = "selfplay has paused, so look for other programs that use the GPU or the cores"
         if sharing.selfplay.per_s > SELFPLAY_SHARE_MAX * gpu.selfplay.per_s:
@@ -208,18 +221,26 @@ def _assess_memory_growth(name: str, gpu: GpuMeasurement, sharing: GpuSharingRes
 
 
 def report_foreign_gpu_use(name: str, gpu: GpuMeasurement) -> Iterator[Condition]:
-    """A line if other programs use the GPU."""
+    """Yield a failure if other programs use the GPU."""
     load = gpu.load_before or 0.0
-    large = [it for it in gpu.programs if (it.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD]
-    used = 0 if gpu.memory_bytes is None or gpu.memory_free_bytes is None else gpu.memory_bytes - gpu.memory_free_bytes
-    if not large and load < FOREIGN_LOAD and used < RESERVED_BYTES:
+    programs = [
+        program for program in gpu.programs if (program.memory_bytes or 0) >= FOREIGN_BYTES or load >= FOREIGN_LOAD
+    ]
+    used_bytes = (
+        0 if gpu.memory_bytes is None or gpu.memory_free_bytes is None else gpu.memory_bytes - gpu.memory_free_bytes
+    )
+    if not programs and load < FOREIGN_LOAD and used_bytes < RESERVED_BYTES:
         return
-    shown = [
-        f"{it.name or 'a program'} (process {it.pid})"
-        + ("" if it.memory_bytes is None else f" is using {it.memory_bytes / GB:.1f} GB of GPU memory")
-        for it in large[:3]
-    ] or [f"an unidentified program is using {used / GB:.1f} GB of GPU memory"]
-    text = f"{', '.join(shown)}; the GPU was {load:.0%} busy before this test"
+
+    descriptions = []
+    for program in programs[:3]:
+        description = f"{program.name or 'a program'} (process {program.pid})"
+        if program.memory_bytes is not None:
+            description += f" is using {program.memory_bytes / GB:.1f} GB of GPU memory"
+        descriptions.append(description)
+    if not descriptions:
+        descriptions.append(f"an unidentified program is using {used_bytes / GB:.1f} GB of GPU memory")
+    text = f"{', '.join(descriptions)}; the GPU was {load:.0%} busy before this test"
     yield fail(name, text, "stop the program; to pause a RingRift node: ringrift-p2p nodes pause NODE --for 15m")
 
 

@@ -61,13 +61,13 @@ class BenchmarkJobRunner:
 
     def jobs_on_gpu(self, kind: str) -> list[JobMonitor]:
         """The jobs of a kind that have a GPU, or had one when they failed."""
-        return [it for it in self._monitors if it.kind == kind and it.gpu_uuid]
+        return [job for job in self._monitors if job.kind == kind and job.gpu_uuid]
 
     async def wait_until_jobs_satisfy(
         self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float
     ) -> bool:
         """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
-        while not all(it.ending is not None or condition(it) for it in self.jobs_on_gpu(kind)):
+        while not all(job.ending is not None or condition(job) for job in self.jobs_on_gpu(kind)):
             if time.monotonic() >= deadline:
                 return False
             await asyncio.sleep(POLL_S)
@@ -78,12 +78,13 @@ class BenchmarkJobRunner:
 
         On a GPU where nothing computes yet, the jobs stay: that is a fault to report.
         """
-        computing = {it.gpu_uuid for it in self.jobs_on_gpu("selfplay") if it.is_computing}
-        await self._stop(
-            it
-            for it in self._monitors
-            if not it.gpu_uuid or (it.gpu_uuid in computing and not it.is_computing and it.ending is None)
-        )
+        computing_gpus = {job.gpu_uuid for job in self.jobs_on_gpu("selfplay") if job.is_computing}
+
+        def is_idle(job: JobMonitor) -> bool:
+            is_starting = not job.is_computing and job.ending is None
+            return not job.gpu_uuid or (is_starting and job.gpu_uuid in computing_gpus)
+
+        await self._stop(job for job in self._monitors if job.kind == "selfplay" and is_idle(job))
 
     def selfplay_job_limit_cause(self, gpu: Gpu) -> JobLimit:
         """What keeps the pool from starting another process on a GPU, apart from the cores and the settings."""
@@ -96,21 +97,21 @@ class BenchmarkJobRunner:
 
     async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
-        changes = {it.child.name: it.net_changes + 1 for it in self.jobs_on_gpu("selfplay")}
+        changes = {job.child.name: job.net_changes + 1 for job in self.jobs_on_gpu("selfplay")}
         for name, number in changes.items():
             await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
         return await self.wait_until_jobs_satisfy(
-            "selfplay", lambda it: it.net_changes >= changes.get(it.child.name, 0), deadline
+            "selfplay", lambda job: job.net_changes >= changes.get(job.child.name, 0), deadline
         )
 
     async def stop_selfplay(self) -> None:
         """End all selfplay, including that on standby."""
-        await self._stop(it for it in self._monitors if it.kind == "selfplay")
+        await self._stop(job for job in self._monitors if job.kind == "selfplay")
 
     async def _stop(self, monitors: Iterable[JobMonitor]) -> None:
         stopping = list(monitors)
-        self._monitors = [it for it in self._monitors if it not in stopping]
-        await asyncio.gather(*(it.child.stop(0.0) for it in stopping))
+        self._monitors = [job for job in self._monitors if job not in stopping]
+        await asyncio.gather(*(job.child.stop(0.0) for job in stopping))
 
     async def close(self) -> None:
         """End all jobs."""
@@ -123,5 +124,5 @@ class BenchmarkJobRunner:
 
 
 def build_benchmark_job(name: str, task: Task) -> Job:
-    """A job as a node would be assigned it."""
+    """Build the job record that a node would be assigned for a task."""
     return Job(id=name, task=task, priority=0, cores=1, attempts_max=1, queued_at=0.0, fence=1)

@@ -12,7 +12,7 @@ from managers.state.ports import JobExit, JobMessage, JobProcess
 from p2p.doctor.gpu.results import ThermalStats
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}
-SAMPLE_S = 0.25  # between two samples; a driver averages over at least 0.17 s
+SAMPLE_S = 0.25  # sampling interval; a driver averages over at least 0.17 s
 
 
 @dataclass(slots=True, eq=False)
@@ -21,12 +21,12 @@ class JobMonitor:
 
     kind: str
     child: JobProcess
-    grants: GpuAllocator | None = None  # which get its reports
+    grants: GpuAllocator | None = None  # the allocator that checks the job's device reports
     device: str = ""  # where its net computed
     ending: JobExit | None = None
     reports: list[tuple[float, JobMessage]] = field(default_factory=list)  # monotonic seconds and progress
     last: JobMessage = field(default_factory=dict)
-    net_changes: int = 0  # after which it has reported progress
+    net_changes: int = 0  # net switches after which the job has reported progress
     _nets_loaded: int = 0
     _last_uuid: str = ""  # outlasts the grant of a job that has failed
 
@@ -63,22 +63,24 @@ class JobMonitor:
         return bool(self.device and self.reports)
 
     def has_batch_grown(self, since: float) -> bool:
-        """Whether its batches may have reached a new size since then; they do so after the report that announces it."""
+        """Whether the job's batches may have reached a new size after the time `since`."""
         slots = [read_report_counter(report, "slots") for _, report in self.reports]
-        earlier = slots[: sum(at < since for at, _ in self.reports)][:-1]
+        reports_before = sum(reported_at < since for reported_at, _ in self.reports)
+        # Batches grow only after the report that announces it, so the last report before `since` counts as new.
+        earlier = slots[:reports_before][:-1]
         return not earlier or max(slots) > max(earlier)
 
     def can_compute_rates(self, since: float) -> bool:
-        """Whether it has reported twice since then."""
+        """Whether the job has reported at least twice after the time `since`."""
         return len(self.reports) >= 2 and self.reports[-2][0] >= since
 
     def progress_rates(self, since: float, until: float) -> dict[str, float]:
-        """What it did per second in a time span, by name of the count; 0 without two reports in it."""
-        within = [it for it in self.reports if since <= it[0] <= until]
-        if len(within) < 2:
+        """Return each counter's increase per second in a time span, or 0 if it has fewer than two reports."""
+        reports = [(reported_at, report) for reported_at, report in self.reports if since <= reported_at <= until]
+        if len(reports) < 2:
             return dict.fromkeys(COUNTS[self.kind], 0.0)
-        began, first = within[0]
-        ended, last = within[-1]
+        began, first = reports[0]
+        ended, last = reports[-1]
         return {
             name: (read_report_counter(last, name) - read_report_counter(first, name)) / (ended - began)
             for name in COUNTS[self.kind]
@@ -86,7 +88,7 @@ class JobMonitor:
 
 
 def read_report_counter(report: JobMessage, name: str) -> float:
-    """A count in a report."""
+    """Return a counter from a job's report, or 0 if it is missing."""
     value = report.get(name)
     return float(value) if isinstance(value, int | float) else 0.0
 
@@ -110,9 +112,9 @@ class GpuLoadMonitor:
     async def run(self) -> None:
         """Sample until cancelled."""
         while True:
-            found = await asyncio.to_thread(self._probe)
+            snapshot = await asyncio.to_thread(self._probe)
             now = time.monotonic()
-            self._samples += [GpuReading(now, gpu) for gpu in found.devices]
+            self._samples += [GpuReading(now, gpu) for gpu in snapshot.devices]
             await asyncio.sleep(SAMPLE_S)
 
     def latest_reading(self, gpu: Gpu) -> Gpu:
@@ -121,17 +123,19 @@ class GpuLoadMonitor:
 
     def utilization(self, uuid: str, since: float, until: float) -> float | None:
         """The share of a time span in which a GPU computed; None if its driver does not report that."""
-        return mean_utilization(it.gpu for it in self._samples if it.gpu.uuid == uuid and since <= it.at <= until)
+        return mean_utilization(
+            sample.gpu for sample in self._samples if sample.gpu.uuid == uuid and since <= sample.at <= until
+        )
 
     def thermal_stats(self, uuid: str) -> ThermalStats:
         """How hot a GPU became, and for how long that slowed it down."""
-        mine = [it.gpu for it in self._samples if it.gpu.uuid == uuid]
-        slowed = sum(bool(it.slowed_by_heat) for it in mine) / max(1, len(mine))
-        degrees = [it.celsius for it in mine if it.celsius is not None]
-        return ThermalStats(celsius=max(degrees, default=None), slowed_share=round(slowed, 3))
+        readings = [sample.gpu for sample in self._samples if sample.gpu.uuid == uuid]
+        slowed_share = sum(bool(gpu.slowed_by_heat) for gpu in readings) / max(1, len(readings))
+        degrees = [gpu.celsius for gpu in readings if gpu.celsius is not None]
+        return ThermalStats(celsius=max(degrees, default=None), slowed_share=round(slowed_share, 3))
 
 
 def mean_utilization(gpus: Iterable[Gpu]) -> float | None:
     """The mean load as a share; None if no sample has it."""
-    known = [it.busy_percent for it in gpus if it.busy_percent is not None]
-    return round(fmean(known) / 100, 3) if known else None
+    percentages = [gpu.busy_percent for gpu in gpus if gpu.busy_percent is not None]
+    return round(fmean(percentages) / 100, 3) if percentages else None

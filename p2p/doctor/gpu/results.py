@@ -22,14 +22,14 @@ class NetBenchmarkSpec(FactModel):
 
 
 class NetBenchmarkResult(FactModel):
-    """A net that computes alone on a GPU, on positions and samples that are ready; figures are by precision."""
+    """The accuracy and speed, by precision, of a net that runs alone on a GPU with prepared inputs."""
 
-    trouble: str = ""  # why it cannot, and what to do
+    trouble: str = ""  # why the net cannot run, and what to do
     computed_on: str = ""  # UUID of the device
     differences: dict[str, float] = Field(default_factory=dict)  # largest error of a probability, against the CPU
-    precision: str = ""  # in which jobs evaluate positions
+    precision: str = ""  # the precision in which jobs evaluate positions
     positions_per_s: dict[str, float] = Field(default_factory=dict)
-    samples_per_s: dict[str, float] = Field(default_factory=dict)  # that training learns
+    samples_per_s: dict[str, float] = Field(default_factory=dict)  # training speed
 
     @property
     def best_positions_per_s(self) -> float:
@@ -38,20 +38,20 @@ class NetBenchmarkResult(FactModel):
 
     @property
     def best_samples_per_s(self) -> float:
-        """The same for training."""
+        """The training speed in the fastest precision; 0 if it was not measured."""
         return max(self.samples_per_s.values(), default=0.0)
 
 
 class JobThroughput(FactModel):
-    """Jobs of one kind that shared a GPU for some seconds."""
+    """The speed and load of the jobs of one kind on one GPU."""
 
     jobs: int = 0
     per_s: float = 0.0  # positions that selfplay evaluated, or samples that training learned
-    games_per_h: float | None = None  # of selfplay
-    busy_share: float | None = None  # of the time in which the GPU computed; None: the driver does not report it
+    games_per_h: float | None = None  # selfplay only
+    busy_share: float | None = None  # GPU utilization from 0 to 1; None if the driver does not report it
     cores_busy: float = 0.0  # cores that the jobs used on average
-    machine_busy_share: float = 0.0  # of all cores, by any program
-    limit: JobLimit | None = None  # of the number of selfplay jobs, if cores and settings allow more
+    machine_busy_share: float = 0.0  # utilization of all cores, by any program
+    limit: JobLimit | None = None  # what limits the number of selfplay jobs, apart from cores and settings
     trouble: str = ""  # why nothing was measured, or where the net computed instead
 
 
@@ -60,16 +60,16 @@ class GpuSharingResult(FactModel):
 
     selfplay: JobThroughput = JobThroughput()
     training: JobThroughput = JobThroughput()
-    training_share: float | None = None  # of its speed alone; None: that was not measured
+    training_share: float | None = None  # training speed relative to running alone; None if not measured
     net_changes: int = 0
-    growth_per_net_bytes: int | None = None  # of all processes; None: not measured
+    growth_per_net_bytes: int | None = None  # summed over all processes; None if not measured
 
 
 class ThermalStats(FactModel):
     """The temperature of a GPU during the measurement."""
 
     celsius: int | None = None  # highest
-    slowed_share: float = 0.0  # of the time in which heat slowed it down
+    slowed_share: float = 0.0  # share of the time in which heat throttled the GPU
 
 
 class ForeignGpuProcess(FactModel):
@@ -81,7 +81,7 @@ class ForeignGpuProcess(FactModel):
 
 
 class GpuMeasurement(FactModel):
-    """One GPU."""
+    """Everything that was measured on one GPU."""
 
     index: int
     name: str
@@ -98,15 +98,15 @@ class GpuMeasurement(FactModel):
 
 
 class GpuBenchmarkReport(FactModel):
-    """The GPUs of a machine, and with what they were measured."""
+    """The measurements of a machine's GPUs, and the settings under which they were taken."""
 
     trouble: str = ""  # why no GPU can be used, and what to do
     game: str = ""
-    size: str = ""  # of the net
-    cores: int = 1  # for jobs
+    size: str = ""  # net size
+    cores: int = 1  # cores available to jobs
     slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
     batch: int = 256  # samples in a training step
     threads: int = 1  # processes of a training run, which prepare its samples
-    precision: str = "auto"  # of training, by the settings
+    precision: str = "auto"  # the value of `training.precision`
     choices: str = ""  # folder with the settings that were fastest for each net, which jobs use
     gpus: tuple[GpuMeasurement, ...] = ()

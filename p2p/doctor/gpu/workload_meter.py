@@ -20,14 +20,14 @@ NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 
 @dataclass(slots=True)
 class WorkloadMeter:
-    """All results are by UUID of the GPU."""
+    """Measures the jobs that a BenchmarkJobRunner runs. All results are keyed by the GPU's UUID."""
 
     jobs: BenchmarkJobRunner
     load: GpuLoadMonitor
     batch: int  # samples in a training step
     decisions_per_game: float
-    start_s: float  # that jobs had to begin computing
-    limit_s: float  # for one measurement
+    start_s: float  # time that the jobs were given to start computing
+    limit_s: float  # time limit for one measurement
     net_changes: int = field(init=False, default=0)
 
     async def measure_job_throughput(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
@@ -35,19 +35,20 @@ class WorkloadMeter:
         meter = CpuUtilizationMeter()
         meter.busy_percent()
         since = time.monotonic()
-        before_s = {it: it.child.usage().cpu_s for it in self.jobs.jobs_on_gpu(kind)}
+        cpu_before_s = {job: job.child.usage().cpu_s for job in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
-        await self.jobs.wait_until_jobs_satisfy(kind, lambda it: it.can_compute_rates(since), since + self.limit_s)
+        await self.jobs.wait_until_jobs_satisfy(kind, lambda job: job.can_compute_rates(since), since + self.limit_s)
         until = time.monotonic()
         machine_busy = round(meter.busy_percent() / 100, 3)
+
         is_selfplay = kind == "selfplay"
-        work = {}
+        throughputs = {}
         for gpu in self.jobs.gpus():
-            monitors = [it for it in before_s if it.gpu_uuid == gpu.uuid]
-            rates = [it.progress_rates(since, until) for it in monitors]
-            used_s = sum(it.child.usage().cpu_s - before_s[it] for it in monitors)
+            monitors = [job for job in cpu_before_s if job.gpu_uuid == gpu.uuid]
+            rates = [job.progress_rates(since, until) for job in monitors]
+            used_s = sum(job.child.usage().cpu_s - cpu_before_s[job] for job in monitors)
             decisions = sum(rate.get("decisions", 0.0) for rate in rates)
-            work[gpu.uuid] = JobThroughput(
+            throughputs[gpu.uuid] = JobThroughput(
                 jobs=len(monitors),
                 per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
                 games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
@@ -57,7 +58,7 @@ class WorkloadMeter:
                 limit=self.jobs.selfplay_job_limit_cause(gpu) if is_selfplay else None,
                 trouble=describe_job_failure(gpu, monitors, self.start_s) if monitors or is_selfplay else NO_GPU_MEMORY,
             )
-        return work
+        return throughputs
 
     async def measure_memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
         """Change selfplay's net several times; returns the bytes that each change takes.
@@ -73,7 +74,9 @@ class WorkloadMeter:
         while done < changes and jobs.jobs_on_gpu("selfplay") and await jobs.switch_selfplay_nets(nets, deadline):
             done += 1
             if any(monitor.has_batch_grown(since) for monitor in jobs.jobs_on_gpu("selfplay")):
-                since, done, skipped = time.monotonic(), 0, skipped + done
+                since = time.monotonic()
+                skipped += done
+                done = 0
             for gpu in jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += done

@@ -45,9 +45,11 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     count = GAMES[key.board_type] if games is None else games
     if count < 1 or runs < 1:
         raise InvalidArgumentError("games and runs must be at least 1")
-    allowed = numba.get_num_threads()
+
+    previous_threads = numba.get_num_threads()
     cores = min(int(numba.config.NUMBA_NUM_THREADS), usable_cores())
     _time_random_games(key, min(count, 2 * cores), seed)  # compile or load, and start the threads
+
     times: dict[int, list[float]] = {1: [], cores: []}
     checksums = set()
     plies = 0
@@ -58,7 +60,8 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
             durations.append(elapsed_s)
             checksums.add(final_state_checksum(batch))
             plies = int(batch.plies.sum(dtype=np.int64))
-    numba.set_num_threads(allowed)
+    numba.set_num_threads(previous_threads)
+
     assert len(checksums) == 1, "the games depend on the number of threads"
     return EngineBenchResult(
         game=str(key),
@@ -87,9 +90,12 @@ def final_state_checksum(batch: GameBatch) -> str:
 
 
 def median_speedup(runs: Sequence[float], baseline: Sequence[float]) -> float:
-    """Median ratio of a run's rate to the mean rate of the baseline before and after it; `baseline` is [runs + 1]."""
-    around = zip(runs, baseline[:-1], baseline[1:], strict=True)
-    return round(median(rate / ((before + after) / 2) for rate, before, after in around), 4)
+    """Return the median ratio of each run's rate to the mean of the baselines before and after it.
+
+    `baseline` has one more entry than `runs`.
+    """
+    triples = zip(runs, baseline[:-1], baseline[1:], strict=True)
+    return round(median(rate / ((before + after) / 2) for rate, before, after in triples), 4)
 
 
 def cpu_name() -> str:

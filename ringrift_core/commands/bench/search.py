@@ -62,6 +62,7 @@ def measure_search(key: ConfigKey, evaluator: TimedEvaluator, sims: int, slots: 
     batch.play_random(np.random.default_rng(seed).integers(1, 1 << 30, 2 * slots), PLIES)
     batch.advance()
     batch = batch.copy(np.flatnonzero(~batch.over)[:slots])
+
     indices = np.arange(len(batch))
     search = GumbelSearch(batch.board, key.players, len(batch), GumbelSettings())
     seeds = np.random.default_rng(seed).integers(1, LEHMER_MODULUS, len(batch))
@@ -69,6 +70,7 @@ def measure_search(key: ConfigKey, evaluator: TimedEvaluator, sims: int, slots: 
     search.begin(indices, batch.states.copy(), np.full(len(batch), sims), seeds)
     roots = search.run(evaluator, indices)
     seconds = perf_counter() - started
+
     counters = search.counters
     simulations = int(roots.visits.sum())
     return SearchBenchResult(

@@ -30,7 +30,7 @@ Batch = TypeVar("Batch")
 
 RECORDED_BATCHES = 8  # batches recorded for the bare forward passes
 RECORD_EVERY = 40  # ticks between them
-OPENING_MAX = 60  # random first decisions at most, so that the games are at different stages from the beginning
+OPENING_MAX = 60  # most random opening decisions, so that the games are at different stages from the start
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,9 +40,9 @@ class SelfplayBenchResult:
     arch: str
     precision: str
     slots: int
-    judged_per_s: float  # by selfplay
-    forward_per_s: float  # by a bare forward pass of PyTorch with the legal gather, on encoded batches
-    evaluate_per_s: float  # by the evaluator: encoding, forward and reading back
+    judged_per_s: float  # positions per second in selfplay
+    forward_per_s: float  # positions per second in bare forward passes with the legal gather, on encoded batches
+    evaluate_per_s: float  # positions per second in the evaluator: encoding, forward pass and reading back
     share_of_forward: float  # median over the runs of selfplay / mean of the bare forwards before and after
     share_of_evaluate: float
     batch_fill: float
@@ -90,10 +90,14 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX)
     selfplay = Selfplay(key, [recorder], settings, slots=evaluator.batch, seed=seed)
     playing = selfplay.play(itertools.count())
+
+    # Record real batches for the baselines.
     while len(recorder.batches) < RECORDED_BATCHES:
         next(playing)
     inputs = [NetInputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
     sizes = [len(positions) for positions in recorder.batches]
+
+    # Measure the baselines before and after each run of selfplay.
     evaluator.traffic = EvaluationCounters()
     before = _read_counters(selfplay)
     rates: list[float] = []
@@ -107,7 +111,9 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
         played_s += elapsed_s
         forwards.append(_measure_positions_per_s(bare, inputs, sizes, seconds))
         evaluates.append(_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
-    decisions, distinct, cached, positions = (a - b for a, b in zip(_read_counters(selfplay), before, strict=True))
+
+    counts = [end - start for start, end in zip(before, _read_counters(selfplay), strict=True)]
+    decisions, distinct, cached, positions = counts
     traffic = evaluator.traffic
     return SelfplayBenchResult(
         arch=arch,

@@ -70,7 +70,7 @@ class TrainBenchResult:
 
     arch: str
     batch: int
-    trainer_per_s: float  # samples
+    trainer_per_s: float  # samples per second
     bare_per_s: float
     share: float  # median over the runs of trainer / mean of the bare loops before and after
 
@@ -101,6 +101,7 @@ def bench_train(
             folder = Path(temporary)
             spec = SelfplaySpec(game=game, model="heuristic", out=folder, seed=1, games=GAMES, sims=0)
             run_selfplay(spec, lambda _report: None, lambda: False)
+
         reader = ShardReader((folder,))
         window = build_replay_window(reader, key, datetime.now(UTC), None)
         stream = SampleStream(reader, window, batch, seed=1, root_share=0.2)
@@ -135,16 +136,17 @@ def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, step
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
     bare = BareTrainingLoop(net.to(device))
-    trained = []
-    bares = [bare.measure_samples_per_s(preloaded, steps, batch)]
+
+    trainer_rates = []
+    bare_rates = [bare.measure_samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
             trainer.step(inputs, targets)
-        trained.append(batch * steps / (perf_counter() - started))
-        bares.append(bare.measure_samples_per_s(preloaded, steps, batch))
-    share = median_speedup(trained, bares)
-    return TrainBenchResult(net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), share)
+        trainer_rates.append(batch * steps / (perf_counter() - started))
+        bare_rates.append(bare.measure_samples_per_s(preloaded, steps, batch))
+    share = median_speedup(trainer_rates, bare_rates)
+    return TrainBenchResult(net.arch.name, batch, round(median(trainer_rates), 1), round(median(bare_rates), 1), share)
 
 
 class BareTrainingLoop:
@@ -177,14 +179,17 @@ def measure_all_combinations(
     trainers = {
         mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
     }
+
     for mode in modes:
         measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
-    first = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
-    quick = [mode for mode in modes if SLOWDOWN_MAX * first[mode] >= max(first.values())]
+
+    # One turn each shows which modes are fast enough to be measured repeatedly.
+    first_rates = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
+    fast_modes = [mode for mode in modes if SLOWDOWN_MAX * first_rates[mode] >= max(first_rates.values())]
     turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
-    for mode in quick * runs:
+    for mode in fast_modes * runs:
         turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
-    return [PrecisionThreadsSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
+    return [PrecisionThreadsSpeed(*mode, round(median(turns[mode] or [first_rates[mode]]), 1)) for mode in modes]
 
 
 def doubling_counts(most: int) -> Iterator[int]:
@@ -210,32 +215,35 @@ def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn
 
 
 def tuning_report(speeds: list[PrecisionThreadsSpeed], choice: TunedSettings) -> dict[str, object]:
-    """JSON fields: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
+    """Report all speeds, a job's choice, and its speed relative to the fastest mode and the faster precision."""
     chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
-    best = max(speed.samples_per_s for speed in speeds)
-    rival = max(speed.samples_per_s for speed in speeds if speed.threads == chosen.threads)
+    best_rate = max(speed.samples_per_s for speed in speeds)
+    best_precision_rate = max(speed.samples_per_s for speed in speeds if speed.threads == chosen.threads)
     return {
         "ways": [asdict(speed) for speed in speeds],
         "choice": {"precision": chosen.precision, "threads": chosen.threads},
-        "choice_share": round(chosen.samples_per_s / best, 4),
-        "precision_share": round(chosen.samples_per_s / rival, 4),
+        "choice_share": round(chosen.samples_per_s / best_rate, 4),
+        "precision_share": round(chosen.samples_per_s / best_precision_rate, 4),
     }
 
 
 def format_train_report(report: dict[str, Any]) -> str:
-    """A few lines per net."""
-    lines = [f"{report['cpu']}: " + ", ".join(f"{name} uses {it}" for name, it in report["instructions"].items())]
-    for it in report["results"]:
+    """Format the report as a few lines per net."""
+    instructions = ", ".join(f"{library} uses {name}" for library, name in report["instructions"].items())
+    lines = [f"{report['cpu']}: {instructions}"]
+    for result in report["results"]:
         lines.append(
-            f"{report['game']} {it['arch']}: trainer {it['trainer_per_s']:.0f} samples/s, bare loop "
-            f"{it['bare_per_s']:.0f}, share {it['share']:.3f} (batch {it['batch']}, fp32, one thread)"
+            f"{report['game']} {result['arch']}: trainer {result['trainer_per_s']:.0f} samples/s, bare loop "
+            f"{result['bare_per_s']:.0f}, share {result['share']:.3f} (batch {result['batch']}, fp32, one thread)"
         )
         lines += [
-            f"  {speed['precision']}, threads {speed['threads']}: {speed['samples_per_s']:.0f}" for speed in it["ways"]
+            f"  {speed['precision']}, threads {speed['threads']}: {speed['samples_per_s']:.0f}"
+            for speed in result["ways"]
         ]
-        choice = it["choice"]
+        choice = result["choice"]
         lines.append(
             f"  a training job would use {choice['precision']}, threads {choice['threads']}; its speed is "
-            f"{it['choice_share']:.3f} of the fastest option and {it['precision_share']:.3f} of the faster precision"
+            f"{result['choice_share']:.3f} of the fastest option and "
+            f"{result['precision_share']:.3f} of the faster precision"
         )
     return "\n".join(lines)

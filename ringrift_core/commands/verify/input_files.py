@@ -7,7 +7,10 @@ from ringrift_core.storage import walk_files
 
 
 def find_input_files(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
-    """The files themselves, and those with one of the suffixes below each folder, sorted by name."""
+    """Expand each folder among the paths to the files below it that have one of the suffixes.
+
+    Raises StorageError if a path does not exist or no file is found.
+    """
     files: list[Path] = []
     for path in paths:
         if path.is_dir():

@@ -18,10 +18,11 @@ STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")
 
 
 def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bool) -> int:
-    """Check the given files and, below folders, all files named by a digest; return the exit code (1: one is wrong)."""
+    """Check the given files and, below folders, all files named by a digest. Return 1 if any is wrong, else 0."""
     files = [path for path in find_input_files(paths, (".json",)) if path in paths or STEM.fullmatch(path.stem)]
     if not files:
         raise StorageError(f"no matches or gauntlets under {', '.join(map(str, paths))}")
+
     reports: list[dict[str, object]] = []
     for path in files:
         fault = None
@@ -33,10 +34,12 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
             else:
                 text = _verify_match(path)
         except StorageError as error:
-            fault = text = str(error)
+            fault = str(error)
+            text = fault
         reports.append({"path": str(path), "fault": fault, "absent_matches": absent})
         if not as_json:
-            echo(f"{'WRONG ' + text if fault else f'ok    {path}: {text}'}")
+            echo(f"WRONG {text}" if fault else f"ok    {path}: {text}")
+
     wrong = sum(report["fault"] is not None for report in reports)
     echo(json.dumps({"results": reports, "wrong": wrong}) if as_json else f"files={len(files)} wrong={wrong}")
     return 1 if wrong else 0
@@ -63,7 +66,7 @@ def _absent_matches(gauntlet: Path) -> list[str]:
     folder = gauntlet.resolve().parent.parent
     if not (folder.parent.parent / NODE_DATABASE).exists():
         return []
-    return [it.match for it in read_gauntlet(gauntlet).rows if not (folder / f"{it.match}.json").exists()]
+    return [row.match for row in read_gauntlet(gauntlet).rows if not (folder / f"{row.match}.json").exists()]
 
 
 @contextmanager

@@ -49,10 +49,10 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
             reason = "it was recorded with the unpatched reference engine, which does not find lines of 3"
             write(f"{path.name}: skipped: {reason}")
             continue
-        counts, first = verify_file(path)
+        counts, first_mismatch = verify_file(path)
         write(f"{path.name}: {counts}")
-        if first and not total.mismatches:
-            write(f"first mismatch: {first}")
+        if first_mismatch and not total.mismatches:
+            write(f"first mismatch: {first_mismatch}")
         total.games += counts.games
         total.plies += counts.plies
         total.mismatches += counts.mismatches
@@ -63,9 +63,9 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
 
 
 def verify_file(path: Path) -> tuple[TraceCounts, str]:
-    """The counts of one file and its first mismatch; a damaged file counts as one mismatch."""
+    """Verify one file, and return its counts and first mismatch. A damaged file counts as one mismatch."""
     counts = TraceCounts()
-    first = ""
+    first_mismatch = ""
     try:
         for line, record in read_records(path):
             counts.games += 1
@@ -73,15 +73,15 @@ def verify_file(path: Path) -> tuple[TraceCounts, str]:
                 counts.plies += verify_game(record)
             except RingriftError as error:
                 counts.mismatches += 1
-                first = first or f"{path.name}:{line}: {record.get('id')}: {error}"
+                first_mismatch = first_mismatch or f"{path.name}:{line}: {record.get('id')}: {error}"
     except StorageError as error:
         counts.mismatches += 1
-        first = first or str(error)
-    return counts, first
+        first_mismatch = first_mismatch or str(error)
+    return counts, first_mismatch
 
 
 def verify_game(record: GameRecord) -> int:
-    """Play a recorded game; return its number of plies; RingriftError at the first difference."""
+    """Replay a recorded game and return its number of plies. Raises RingriftError at the first difference."""
     game = Game.from_json(record, plies=0)
     plies: list[object] = record["plies"]
     for number, ply in enumerate(plies, 1):
@@ -100,18 +100,22 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError("this ply is recorded after the end of the game")
     _require_equal("player p", ply.get("p"), game.player)
     _require_equal("phase f", ply.get("f"), PHASE_CODES[PHASE_NAMES.index(game.phase)])
+
     legal = game.legal()
-    listed = ply.get("l")
-    if listed != sorted(legal):
-        raise MismatchError(f"legal list: {_describe_legal_diff(listed, set(legal))}")
+    recorded_plies = ply.get("l")
+    if recorded_plies != sorted(legal):
+        raise MismatchError(f"legal list: {_describe_legal_diff(recorded_plies, set(legal))}")
+
     index = ply.get("i")
-    if type(index) is not int or not 0 <= index < len(listed):
-        raise MismatchError(f"invalid ply index: i is {index!r}, but the list has only {len(listed)} legal plies")
-    for action_id in legal[listed[index]]:
+    if type(index) is not int or not 0 <= index < len(recorded_plies):
+        raise MismatchError(
+            f"invalid ply index: i is {index!r}, but the list has only {len(recorded_plies)} legal plies"
+        )
+    for action_id in legal[recorded_plies[index]]:
         game.decide_legal(action_id)
     after = game.state()
     if ply.get("a") != after:
-        raise MismatchError(f"state after {listed[index]!r}: {_describe_state_diff(ply.get('a'), after)}")
+        raise MismatchError(f"state after {recorded_plies[index]!r}: {_describe_state_diff(ply.get('a'), after)}")
 
 
 def _verify_game_outcome(game: Game, end: object) -> None:
@@ -125,6 +129,7 @@ def _verify_game_outcome(game: Game, end: object) -> None:
         _require_equal("end: winner w", end.get("w", ""), None)
         _require_equal("end: ranking values sc", end.get("sc"), _final_seat_counts(game))
         return
+
     _require_equal("end: reason r", end.get("r"), outcome.reason)
     _require_equal("end: winner w", end.get("w"), outcome.winner)
     _require_equal("end: ranking rk", end.get("rk"), outcome.ranks)
@@ -139,8 +144,8 @@ def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
     """Territory, eliminated rings, markers and turn of permanent elimination by seat."""
     blocks = {"t": at.TERRITORY, "e": at.ELIMINATED, "m": at.MARKERS, "x": at.OUT_TURN}
     values: dict[str, list[Any]] = {key: list(seat_values(game.row, block)) for key, block in blocks.items()}
-    owned = zip(seat_values(game.row, at.HAND), seat_values(game.row, at.RINGS), strict=True)
-    for seat, (hand, rings) in enumerate(owned):
+    ring_counts = zip(seat_values(game.row, at.HAND), seat_values(game.row, at.RINGS), strict=True)
+    for seat, (hand, rings) in enumerate(ring_counts):
         if values["x"][seat] == at.NONE:  # the engine sets it at the end of the turn, records at once
             values["x"][seat] = None if hand or rings else game.turn
     return values

@@ -74,33 +74,36 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
     """Check all vectors, one line per file, the first mismatch in full; return the exit code."""
     total = VectorResultCounts()
     for path in find_input_files(paths, (".vectors.json",)):
-        tally, first = verify_file(path)
+        tally, first_mismatch = verify_file(path)
         notes = "".join(f"; skipped {count}: {reason}" for reason, count in tally.skips.items())
         if tally.effects:
             notes = f"; {tally.effects} of those that passed test the effects of illegal moves{notes}"
         if tally.unchecked:
             notes += f"; not checked: {', '.join(sorted(tally.unchecked))}"
         write(f"{path.name}: vectors={tally.vectors} passed={tally.passed} mismatches={tally.mismatches}{notes}")
-        if first and not total.mismatches:
-            write(f"first mismatch: {first}")
+        if first_mismatch and not total.mismatches:
+            write(f"first mismatch: {first_mismatch}")
         total.add(tally)
     write(f"vectors={total.vectors} passed={total.passed} skipped={total.skips.total()} mismatches={total.mismatches}")
     return 1 if total.mismatches else 0
 
 
 def verify_file(path: Path) -> tuple[VectorResultCounts, str]:
-    """The counts of one file and its first mismatch."""
+    """Verify one file, and return its counts and first mismatch."""
     statuses = _load_json(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
     tally = VectorResultCounts()
-    first = ""
+    first_mismatch = ""
     document = _load_json(path)
     if not isinstance(document.get("vectors"), list):
         raise StorageError(f"{path} has no 'vectors' list")
+
     for vector in document["vectors"]:
         tally.vectors += 1
         name = str(vector.get("id")) if isinstance(vector, dict) else repr(vector)
         try:
-            tally.effects += not verify_vector(vector, str(statuses.get(name, {}).get("ts", "")))
+            reference_status = str(statuses.get(name, {}).get("ts", ""))
+            if not verify_vector(vector, reference_status):
+                tally.effects += 1
             tally.passed += 1
             assertions = vector["expectedOutput"]["assertions"]
             tally.unchecked += Counter(key for key in assertions if not CHECKED_ASSERTIONS.fullmatch(key))
@@ -108,8 +111,8 @@ def verify_file(path: Path) -> tuple[VectorResultCounts, str]:
             tally.skips[str(skip)] += 1
         except (MismatchError, RulesError, KeyError, TypeError, AttributeError) as error:
             tally.mismatches += 1
-            first = first or f"{path.name}: {name}: {type(error).__name__}: {error}"
-    return tally, first
+            first_mismatch = first_mismatch or f"{path.name}: {name}: {type(error).__name__}: {error}"
+    return tally, first_mismatch
 
 
 def _load_json(path: Path) -> dict[str, Any]:
@@ -141,6 +144,8 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
     if move["type"] == "process_line" and not move.get("formedLines"):
         line = find_marker_line(position, vector["input"]["state"], move.get("lineIndex", 0))
         move = {**move, "formedLines": [line]}
+
+    # Play the move and the rest of its capture chain, which may list the first capture again.
     before = position.state.copy()
     moves = [move] + [
         {**segment, "type": "continue_capture_segment", "to": segment["landing"]}
@@ -148,14 +153,15 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
         if segment["landing"] != move["to"] or segment["captureTarget"] != move.get("captureTarget")
     ]
     legal = [play_or_force_move(position, segment) for segment in moves]
+
     if status == "after-bookkeeping":
         finish_turn(position)
-    wrong = failed_assertions(position, before, vector, moves)
-    if wrong and not status and vector["expectedOutput"].get("status") == "complete":
+    failures = failed_assertions(position, before, vector, moves)
+    if failures and not status and vector["expectedOutput"].get("status") == "complete":
         finish_turn(position)  # the vector does not say when the assertions hold: the end of the turn also counts
-        wrong = failed_assertions(position, before, vector, moves)
-    if wrong:
-        raise MismatchError("; ".join(wrong))
+        failures = failed_assertions(position, before, vector, moves)
+    if failures:
+        raise MismatchError("; ".join(failures))
     return all(legal)
 
 
@@ -191,6 +197,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
         "f": phase,
     }
     state_vector.load_json_state(board, array, document, complete=False)
+
     if phase in {"cp", "cc"}:
         array[at.ACTIVE] = parse_vector_cell(board, move["from"])
     if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
@@ -241,14 +248,15 @@ def play_or_force_move(position: Position, move: dict[str, Any]) -> bool:
         return False
     if kind == "process_line" and len(move["formedLines"][0]["positions"]) > position.fields[at.LINE_LENGTH]:
         return False  # a line that is longer than needed stays until `choose_line_option`
-    wanted = tuple(f"{prefix} " for prefix in _move_to_ply_prefixes(position, move))
+
+    prefixes = tuple(f"{prefix} " for prefix in _move_to_ply_prefixes(position, move))
     for ids in iter_legal_plies(position):
-        if f"{format_ply(position, ids)} ".startswith(wanted):
+        if f"{format_ply(position, ids)} ".startswith(prefixes):
             for action_id in ids:
                 position.apply(action_id)
             return True
     if kind not in _EFFECTS:
-        raise MismatchError(f"no legal ply begins with {' or '.join(wanted)}")
+        raise MismatchError(f"no legal ply begins with {' or '.join(prefixes)}")
     _EFFECTS[kind](position, move)
     return False
 
@@ -324,9 +332,8 @@ def _move_to_ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str
 def finish_turn(position: Position) -> None:
     """Play the rest of a capture chain and the bookkeeping, as the reference's test runner does."""
     turn = position.fields[at.TURN]
-    no_action = position.board.actions.first[ActionKind.SPECIAL] + list(SkipSwapOrNoAction).index(
-        SkipSwapOrNoAction.NO_ACTION
-    )
+    no_action_index = list(SkipSwapOrNoAction).index(SkipSwapOrNoAction.NO_ACTION)
+    no_action = position.board.actions.first[ActionKind.SPECIAL] + no_action_index
     while position.fields[at.TURN] == turn and not position.fields[at.REASON]:
         if position.fields[at.PHASE] in {at.LINES, at.TERRITORY_PHASE}:
             position.apply(no_action)
@@ -348,9 +355,9 @@ def failed_assertions(
     if "captureTarget" in moves[0]:
         values |= _capture_chain_values(position, moves)
     return [
-        f"{key}: expected {want!r}, computed {values[key]!r}"
-        for key, want in vector["expectedOutput"]["assertions"].items()
-        if key in values and values[key] != want
+        f"{key}: expected {expected!r}, computed {values[key]!r}"
+        for key, expected in vector["expectedOutput"]["assertions"].items()
+        if key in values and values[key] != expected
     ]
 
 
@@ -360,6 +367,8 @@ def _actual_state_values(position: Position, before: state_vector.StateVector) -
     over = bool(array[at.REASON])
     stacks, markers, collapsed = _count_cell_kinds(board, array)
     _, markers_before, collapsed_before = _count_cell_kinds(board, before)
+    eliminated = sum(state_vector.seat_values(array, at.ELIMINATED))
+    eliminated_before = sum(state_vector.seat_values(before, at.ELIMINATED))
     values: dict[str, Any] = {
         "currentPlayer": int(array[at.PLAYER]),
         "currentPhase": "game_over" if over else state_vector.PHASE_NAMES[array[at.PHASE]],
@@ -369,8 +378,7 @@ def _actual_state_values(position: Position, before: state_vector.StateVector) -
         "collapsedCount": collapsed,
         "victoryWinner": int(array[at.WINNER]) or None,
         "victoryReason": TRACE_REASONS.get(state_vector.END_REASONS[array[at.REASON]]),
-        "extractionCount": sum(state_vector.seat_values(array, at.ELIMINATED))
-        - sum(state_vector.seat_values(before, at.ELIMINATED)),
+        "extractionCount": eliminated - eliminated_before,
         "noLineCollapse": collapsed == collapsed_before,
         "markersCreated": markers - markers_before,
     }
@@ -382,7 +390,7 @@ def _actual_state_values(position: Position, before: state_vector.StateVector) -
 
 
 def _count_cell_kinds(board: Board, array: state_vector.StateVector) -> tuple[int, int, int]:
-    """Stacks, markers and collapsed cells."""
+    """Return the numbers of stacks, markers and collapsed cells."""
     kinds = state_vector.cell_codes(board, array)
     return (
         sum(at.STACK < code <= at.STACK_LAST for code in kinds),

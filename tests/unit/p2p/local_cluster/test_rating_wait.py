@@ -30,9 +30,9 @@ def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated):
         def _build_services(self):
             yield Service(name="PICTURE", run=self._refresh_display)
 
-        def _build_node_view(self, plan, service):
+        def _build_node_snapshot(self, plan, service):
             status = build_status(cluster).model_copy(update={"model_distribution": installed})
-            return replace(super()._build_node_view(plan, service), status=status)
+            return replace(super()._build_node_snapshot(plan, service), status=status)
 
     async def body() -> None:
         plans = plan_nodes(NodeSettings(data_dir=tmp_path), 1, 1, many_hosts=False, tls=False)
