@@ -35,6 +35,7 @@ def parse_address(text: str, default_port: int | None = None) -> str:
     scheme, is_url, rest = text.partition("://")
     if is_url and scheme.lower() not in SCHEMES:
         raise ValueError(f"{format_for_message(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
+
     netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
     is_ipv6 = netloc.startswith("[") or netloc.count(":") > 1
     host, port = _split_ipv6_port(netloc) if is_ipv6 else _split_host_port(netloc)
@@ -47,15 +48,16 @@ def parse_address(text: str, default_port: int | None = None) -> str:
 
 
 def parse_public_url(text: str) -> str:
-    """The URL at which a web server serves a node, with a slash at its end; ValueError for other texts."""
+    """Normalize the URL of a web server in front of a node so that it ends in a slash. ValueError if invalid."""
     _reject_userinfo(text)
     match = PUBLIC_URL.fullmatch(text)
     if match is None:
         raise ValueError(
             f"{format_for_message(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
         )
-    parse_address(match[2], NODE_PORT)
-    return f"{match[1].lower()}://{match[2].lower()}{match[3]}/"
+    scheme, netloc, path = match.groups()
+    parse_address(netloc, NODE_PORT)  # validates the host and port
+    return f"{scheme.lower()}://{netloc.lower()}{path}/"
 
 
 def split_list(text: str) -> tuple[str, ...]:
@@ -64,7 +66,10 @@ def split_list(text: str) -> tuple[str, ...]:
 
 
 def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
-    """The distinct peers in texts, as HOST:PORT (NODE_PORT by default); ValueError as in `parse_address`."""
+    """Return the distinct peers in some texts as HOST:PORT, with NODE_PORT as the default port.
+
+    Raises ValueError for an invalid address.
+    """
     peers: dict[str, None] = {}
     for text in texts:
         _reject_userinfo(text)  # before the text is split, perhaps at a comma in a password
@@ -73,7 +78,7 @@ def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
 
 
 def parse_host(text: str) -> str:
-    """The text if it is a host name or an IP address, else ValueError."""
+    """Return the text if it is a host name or an IP address. Raises ValueError otherwise."""
     if text.count(":") == 1:
         raise ValueError(
             f"{format_for_message(text)} is not a host; give only the host here, and set the port separately"
@@ -92,7 +97,7 @@ def parse_host(text: str) -> str:
 
 
 def parse_listen_host(text: str) -> str:
-    """As `parse_host`, but an IPv6 address may have brackets, as in a URL."""
+    """Validate a host like `parse_host`, but also accept an IPv6 address in brackets, as in a URL."""
     inner = text[1:-1] if text.startswith("[") and text.endswith("]") else ""
     return inner if _is_ipv6(inner) else parse_host(text)
 
@@ -107,6 +112,7 @@ def parse_private_network(value: object) -> object:
         value = ",".join(map(str, value))
     if not isinstance(value, str):
         return value
+
     parts = split_list("/".join(side.strip() for side in value.split("/")))
     if not parts:
         return None
@@ -131,11 +137,13 @@ def is_in_network(address: str, network: str | None) -> bool:
 
 
 def parse_network(text: str) -> IPv4Network | IPv6Network:
-    """One network or address, public or private; ValueError names the valid format."""
+    """Parse one network or address, public or private. Raises ValueError if it is invalid."""
     if match := WILDCARD_NETWORK.fullmatch(text):
-        text = f"{match[1]}/{8 * (match[1].count('.') + 1)}"
+        octets = match[1].count(".") + 1
+        text = f"{match[1]}/{8 * octets}"
     if match := SHORT_NETWORK.fullmatch(text):
-        text = f"{match[1]}{'.0' * (3 - match[1].count('.'))}/{match[2]}"
+        missing_octets = 3 - match[1].count(".")
+        text = f"{match[1]}{'.0' * missing_octets}/{match[2]}"
     try:
         return ip_network(text.replace("[", "").replace("]", ""), strict=False)
     except ValueError:
@@ -157,11 +165,12 @@ def _split_host_port(netloc: str) -> tuple[str, str | None]:
 def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
     """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
     if netloc.startswith("["):
-        host, _, after = netloc[1:].partition("]")
-        if not _is_ipv6(host) or (after and not after.startswith(":")):
+        host, _, suffix = netloc[1:].partition("]")
+        if not _is_ipv6(host) or (suffix and not suffix.startswith(":")):
             advice = f"put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
             raise ValueError(f"{format_for_message(netloc)} is not an address; {advice}")
-        return host, after[1:] if after else None
+        return host, suffix[1:] if suffix else None
+
     front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
     if has_port and _is_ipv6(netloc):

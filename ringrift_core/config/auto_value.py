@@ -60,8 +60,8 @@ def _make_operator(operation: Callable[..., Any], *, is_reflected: bool = False)
         has_text = any(isinstance(operand, str) for operand in operands)
         if has_text and is_reflected:
             return NotImplemented  # as in `"steps=" + value` and `"%d" % value`, which str handles
-        own = AUTO if has_text and operation is not operator.mul else self.number
-        return operation(*operands, own) if is_reflected else operation(own, *operands)
+        own_value = AUTO if has_text and operation is not operator.mul else self.number
+        return operation(*operands, own_value) if is_reflected else operation(own_value, *operands)
 
     return method
 

@@ -29,7 +29,7 @@ SERVICE_LINK = re.compile(r"(\w+?)_(SERVICE_HOST|(SERVICE_)?PORT(_\w+)?)")
 WHITESPACE = " \t\r\n\f\v\u00a0\ufeff"  # white space that files for shells and containers may leave around a value
 NO_HOME = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
-BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # likewise
+BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # also set by a node
 LOCAL_CLUSTER_NODE = "RINGRIFT_LOCAL_CLUSTER_NODE"  # set by `up` for its nodes, which get no secrets of the machine
 DEFAULT_URL = "http://localhost:8770"
 URL_VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # in order of precedence
@@ -143,7 +143,7 @@ class EnvVariable:
     meaning: str
     kind: EnvValueType
     setting: str | None = None  # dotted path of the setting that it overrides
-    default: str = ""  # in words, if it overrides no setting
+    default: str = ""  # the default in words, for a variable that overrides no setting
     secret: bool = False  # read by `read_secret` only; never part of a setting, a message or a job's environment
 
 
@@ -252,7 +252,7 @@ WIN_RATE_VARIABLES = {
 
 
 def format_for_message(value: object) -> str:
-    """A value for a message: in one line, cut if it is long, and an address without its user and password."""
+    """Format a value as one short line for a message, hiding the user and password of an address."""
     if isinstance(value, str):
         value = _redact_userinfo(value)
         return repr(value) if len(value) <= SHOWN_CHARS_MAX else f"{value[:SHOWN_CHARS_MAX]!r}..."
@@ -304,7 +304,10 @@ def _is_k8s_service_link(name: str, environment: Mapping[str, str]) -> bool:
 
 
 def iter_env_overrides(environment: Mapping[str, str]) -> Iterator[tuple[str, str, Value]]:
-    """Name, path of the overridden setting, and value of each variable that is set; ConfigError for invalid ones."""
+    """Yield the name, setting path and value of each variable that overrides a setting.
+
+    Raises ConfigError if a variable is invalid.
+    """
     for name, variable in VARIABLES.items():
         value = None if variable.secret else read_variable(name, environment)
         if variable.setting is not None and value is not None:
@@ -343,9 +346,10 @@ def export_secrets(secrets: Mapping[str, str]) -> bool:
 
 def url_conflict_warnings(environment: Mapping[str, str]) -> list[str]:
     """Warnings about variables that name another node than the one that clients contact."""
-    urls = {name: url for name in URL_VARIABLES if (url := clean_env_value(environment.get(name, "")).rstrip("/"))}
-    first = next(iter(urls), "")
-    return [f"{name} is ignored, because {first} has another URL" for name, url in urls.items() if url != urls[first]]
+    cleaned_urls = {name: clean_env_value(environment.get(name, "")).rstrip("/") for name in URL_VARIABLES}
+    urls = {name: url for name, url in cleaned_urls.items() if url}
+    winner = next(iter(urls), "")
+    return [f"{name} is ignored, because {winner} has another URL" for name, url in urls.items() if url != urls[winner]]
 
 
 def environment_warnings(environment: Mapping[str, str]) -> list[str]:
@@ -357,26 +361,28 @@ def environment_warnings(environment: Mapping[str, str]) -> list[str]:
         warnings.append("USE_P2P_ORCHESTRATOR is ignored: a node coordinates with its peers whenever node.peers is set")
     for name in sorted(environment):
         if name.startswith("RINGRIFT_") and name not in VARIABLES and not _is_k8s_service_link(name, environment):
-            near = get_close_matches(name, VARIABLES, 1, SIMILARITY_MIN)
-            if near:
-                warnings.append(f"{format_for_message(name)} is ignored; did you mean {near[0]}?")
+            suggestions = get_close_matches(name, VARIABLES, n=1, cutoff=SIMILARITY_MIN)
+            if suggestions:
+                warnings.append(f"{format_for_message(name)} is ignored; did you mean {suggestions[0]}?")
     return warnings
 
 
 def cache_dir() -> Path:
     """The folder for files that can be rebuilt at any time; for a user without a home, that of `fallback_cache_dir`."""
-    chosen = os.environ.get("RINGRIFT_CACHE_DIR")
-    base = os.environ.get("XDG_CACHE_HOME")
+    explicit_folder = os.environ.get("RINGRIFT_CACHE_DIR")
+    xdg_cache = os.environ.get("XDG_CACHE_HOME")
     try:
-        if chosen:
-            return Path(strip_quotes(chosen)).expanduser()
-        if base:
-            return Path(base) / "ringrift"
+        if explicit_folder:
+            return Path(strip_quotes(explicit_folder)).expanduser()
+        if xdg_cache:
+            return Path(xdg_cache) / "ringrift"
         home = Path.home()
     except RuntimeError:  # neither HOME nor the system's list of users names a folder
         home = NO_HOME
-    usual = home / ".cache" / "ringrift"
-    return usual if home.is_dir() else fallback_cache_dir() or usual
+    home_cache = home / ".cache" / "ringrift"
+    if home.is_dir():
+        return home_cache
+    return fallback_cache_dir() or home_cache
 
 
 def fallback_cache_dir() -> Path | None:
@@ -426,7 +432,8 @@ def gpu_lease_path(suffix: str) -> Path | None:
     if not folder or not gpus:
         return None
     names = gpus.replace("/", "_").split(",")  # older drivers put slashes in the names of MIG slices
-    return Path(folder, f"{names[int(rank) % len(names) if rank.isdecimal() else 0]}.{suffix}")
+    index = int(rank) % len(names) if rank.isdecimal() else 0
+    return Path(folder, f"{names[index]}.{suffix}")
 
 
 def provider_public_address(port: int) -> str | None:
@@ -434,11 +441,11 @@ def provider_public_address(port: int) -> str | None:
 
     The public port differs from the local one, and an outgoing connection does not reveal it.
     """
-    for host, outer in PROVIDER_VARIABLES:
-        address = os.environ.get(host, "").strip()
-        number = os.environ.get(f"{outer}{port}", "").strip()
-        if address and number.isdecimal():
-            return f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
+    for host_variable, port_prefix in PROVIDER_VARIABLES:
+        address = os.environ.get(host_variable, "").strip()
+        public_port = os.environ.get(f"{port_prefix}{port}", "").strip()
+        if address and public_port.isdecimal():
+            return f"[{address}]:{public_port}" if ":" in address else f"{address}:{public_port}"
     return None
 
 
@@ -457,8 +464,8 @@ def disable_openmp_spinning() -> None:
 
 def runtime_dir() -> Path | None:
     """This user's folder for sockets (`$XDG_RUNTIME_DIR`), None when the system has none."""
-    chosen = os.environ.get("XDG_RUNTIME_DIR")
-    return Path(chosen) if chosen else None
+    folder = os.environ.get("XDG_RUNTIME_DIR")
+    return Path(folder) if folder else None
 
 
 def p2p_url(environment: Mapping[str, str] | None = None) -> str:

@@ -12,7 +12,7 @@ from ringrift_core.config.net_sizes import CUSTOM_SIZES, NET_VERSION, normalize_
 NetVersion = Annotated[int, Field(ge=1, le=NET_VERSION)]
 CustomSize = Annotated[str, AfterValidator(normalize_size), Field(json_schema_extra={"allowed": CUSTOM_SIZES})]
 NetSize = Literal["nano", "micro", "small", "base", "large", "huge"] | CustomSize
-PATH_CHARS_MAX = 4096  # of a path on Linux
+PATH_CHARS_MAX = 4096  # the longest path on Linux
 TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb"
 
 
@@ -22,12 +22,12 @@ def parse_folder(value: object) -> object:
 
 
 def parse_file_path(value: object) -> object:
-    """As `parse_folder`, for a file."""
+    """Convert a string to the path of a file; other values are returned unchanged, for pydantic to refuse."""
     return _parse_path(value, "a file")
 
 
 def require_utf8_path(path: Path) -> Path:
-    """The path, if its absolute name is valid UTF-8, which records and messages need; else ValueError."""
+    """Return the path. Raises ValueError unless its absolute name is UTF-8, which records and messages need."""
     try:
         str(path.absolute()).encode()
     except UnicodeEncodeError:
@@ -37,14 +37,14 @@ def require_utf8_path(path: Path) -> Path:
     return path
 
 
-def _parse_path(value: object, wanted: str) -> object:
+def _parse_path(value: object, kind: str) -> object:
     if not isinstance(value, str):
         return value
     if not value.strip() or "\0" in value or len(value) > PATH_CHARS_MAX:
-        raise ValueError(f"use {wanted}")
+        raise ValueError(f"use {kind}")
     if value[0] in TYPOGRAPHIC_QUOTES:
         raise ValueError(
-            f"typographic quotes would become part of the name; put {wanted} in straight quotes, or use none"
+            f"typographic quotes would become part of the name; put {kind} in straight quotes, or use none"
         )
     if value[0] == "$":
         raise ValueError("variables are not expanded in settings; use ~ for the home folder, or a full path")
@@ -61,7 +61,7 @@ def _compose_accents(path: Path) -> Path:
     """
     if str(path).isascii():
         return path
-    existing = next((it for it in (path, *path.parents) if os.path.lexists(it)), path)
+    existing = next((ancestor for ancestor in (path, *path.parents) if os.path.lexists(ancestor)), path)
     return existing / normalize("NFC", str(path.relative_to(existing)))
 
 

@@ -27,12 +27,12 @@ LOWER_CASE_FIELDS = frozenset({"board_type", "who", "rules", "to_sha256"})
 
 
 def coerce_fields(value: object, model: type[BaseModel]) -> Any:  # noqa: ANN401 - not validated yet
-    """Parsed JSON or YAML, ready to be validated by a model."""
+    """Rewrite parsed JSON or YAML into the form that a model expects, without validating it."""
     return coerce_value(value, _cached_json_schema(model))
 
 
 def coerce_value(value: object, schema: Schema, name: str = "", definitions: Schema | None = None) -> Any:  # noqa: ANN401
-    """The value of the field `name` in the form that its schema expects, or unchanged."""
+    """Convert the value of the field `name` to the form that its schema expects, or return it unchanged."""
     definitions = schema.get("$defs", definitions or {})
     options = list(schema_alternatives(schema, definitions))
     if isinstance(value, dict):
@@ -75,7 +75,7 @@ def _coerce_record(record: dict[str, object], schema: Schema, definitions: Schem
         if record[name] is not None:
             result[name] = coerce_value(record[name], field, name, definitions)
         elif name not in schema.get("required", ()) and {"type": "null"} not in field.get("anyOf", ()):
-            del result[name]
+            del result[name]  # null stands for an omitted field
     return result
 
 
@@ -90,11 +90,13 @@ def _coerce_scalar(value: object, options: list[Schema], name: str) -> object:
         if any(map(_is_free_text, options)):
             return _casefold(value) if name in LOWER_CASE_FIELDS else value
         value = _parse_quoted_scalar(value, types)
+
     if isinstance(value, float) and "integer" in types and "number" not in types:
         if value.is_integer():
             return int(value)
         if name.rpartition("_")[2] in UNITS and 0 < value < math.inf:
             return max(1, round(value))  # 0 often means "off"
+
     is_flag = "boolean" in types and not types & {"integer", "number"}
     return bool(value) if is_flag and isinstance(value, int | float) and value in {0, 1} else value
 

@@ -44,7 +44,10 @@ class LoadedSettings:
     file_keys: tuple[str, ...] = ()  # the settings whose values come from the file, or from the profile that it names
 
     def explain(self, path: str) -> str:
-        """A line with value, source and meaning for each setting at or below a path; ConfigError when there is none."""
+        """Describe the value, source and meaning of each setting at or below a path, one per line.
+
+        Raises ConfigError if there is no such setting.
+        """
         lines = [self._explain_setting(name) for name in all_settings() if name == path or name.startswith(f"{path}.")]
         if not lines:
             raise catalog.unknown_setting_error(path)
@@ -74,39 +77,50 @@ def load_settings(
     """
     variables = env.copy_environment() if environment is None else environment
     errors: list[str] = []
-    cli_entries = ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
-    from_cli = _resolve_setting_keys(cli_entries, errors)
+
+    # Read each source. Errors are collected, so that the user sees all of them at once.
+    cli_pairs = ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
+    cli_entries = _resolve_setting_keys(cli_pairs, errors)
     if profile is not None:
-        from_cli["profile"] = coerce_entry(ConfigEntry(profile, COMMAND_LINE), all_settings()["profile"])
-    in_file, migration = ({}, MigrationReport()) if file is None else read_settings_file(file, variables, errors)
-    machine = EMPTY_CONF if node_conf is None else parse_node_conf(node_conf, errors)
-    by_variable = dict(machine.settings)
+        cli_entries["profile"] = coerce_entry(ConfigEntry(profile, COMMAND_LINE), all_settings()["profile"])
+    file_entries, migration = ({}, MigrationReport()) if file is None else read_settings_file(file, variables, errors)
+    conf = EMPTY_CONF if node_conf is None else parse_node_conf(node_conf, errors)
+    variable_entries = dict(conf.settings)
     with env.catch_config_error(errors):
-        by_variable |= {path: ConfigEntry(value, name) for name, path, value in env.iter_env_overrides(variables)}
-    port = (in_file | by_variable | from_cli).get("node.port")
-    entries = _merge_over_profile(in_file | _complete_advertised_address(by_variable, port) | from_cli, errors)
+        variable_entries |= {path: ConfigEntry(value, name) for name, path, value in env.iter_env_overrides(variables)}
+
+    # Merge the sources in order of precedence, and validate the result.
+    port = (file_entries | variable_entries | cli_entries).get("node.port")
+    entries = _merge_over_profile(
+        file_entries | _complete_advertised_address(variable_entries, port) | cli_entries, errors
+    )
     with env.catch_config_error(errors):
         settings = build_settings(entries)
     env.raise_collected_errors(errors)
     env.mark_as_secret(settings.notify.webhook_urls.values())  # `${NAME}` can take a URL from any variable
+
+    # Record where each value comes from, and warn about values that have no effect.
     sources = {path: entries[path].source if path in entries else DEFAULT for path in all_settings()}
-    reported = {*machine.migration.mapped, *machine.migration.ignored}  # systemd also puts these into the environment
+    old_names = {*conf.migration.mapped, *conf.migration.ignored}  # systemd also puts these into the environment
     warnings = (
         *migration.warnings,
-        *machine.migration.warnings,
-        *machine.env_only_warnings(variables),
-        *_override_warnings(in_file, by_variable),
-        *_override_warnings(machine.settings, by_variable),
-        *env.environment_warnings({name: text for name, text in variables.items() if name not in reported}),
+        *conf.migration.warnings,
+        *conf.env_only_warnings(variables),
+        *_override_warnings(file_entries, variable_entries),
+        *_override_warnings(conf.settings, variable_entries),
+        *env.environment_warnings({name: text for name, text in variables.items() if name not in old_names}),
         *([FIND_WINS_IGNORED] if settings.selfplay.find_wins else []),
     )
-    mentioned = entries if "profile" in in_file and "profile" not in from_cli else in_file
-    file_keys = tuple(path for path in mentioned if path not in by_variable and path not in from_cli)
+    file_paths = entries if "profile" in file_entries and "profile" not in cli_entries else file_entries
+    file_keys = tuple(path for path in file_paths if path not in variable_entries and path not in cli_entries)
     return LoadedSettings(settings, MappingProxyType(sources), warnings, file_keys)
 
 
 def read_file_with_profile(file: Path) -> tuple[dict[str, ConfigEntry], MigrationReport]:
-    """The entries of a settings file over those of its profile, by path; ConfigError. Values are not validated."""
+    """Return a file's entries merged over those of its profile, by path.
+
+    Raises ConfigError for an unreadable file or unknown names. The values are not validated.
+    """
     errors: list[str] = []
     entries, migration = read_settings_file(file, env.copy_environment(), errors)
     entries = _merge_over_profile(entries, errors)
@@ -130,6 +144,7 @@ def parse_override(text: str) -> tuple[str, Plain]:
         raise ConfigError(
             f"{format_for_message(text)} is not a valid setting; use PATH=VALUE, for example training.steps=1500"
         )
+
     path = path.strip()
     entry = parse_yaml(value, COMMAND_LINE)
     setting = all_settings().get(ALIASES.get(path, path))
@@ -140,22 +155,26 @@ def parse_override(text: str) -> tuple[str, Plain]:
     return path, coerce_entry(entry, setting).value
 
 
-def _override_warnings(written: Mapping[str, ConfigEntry], by_variable: Mapping[str, ConfigEntry]) -> Iterator[str]:
-    """Name the lines of a file that lose to a variable, which unlike a flag is easily forgotten."""
-    for path, entry in written.items():
-        winner = by_variable.get(path, entry)
+def _override_warnings(
+    file_entries: Mapping[str, ConfigEntry], variable_entries: Mapping[str, ConfigEntry]
+) -> Iterator[str]:
+    """Warn about each line of a file that a variable overrides. Unlike a flag, a variable is easily forgotten."""
+    for path, entry in file_entries.items():
+        winner = variable_entries.get(path, entry)
         if parse_list(winner.value) != parse_list(entry.value):
             yield f"{entry.source}: {path} is ignored, because {winner.source} has another value; remove one of them"
 
 
 def _complete_advertised_address(
-    by_variable: dict[str, ConfigEntry], port: ConfigEntry | None
+    variable_entries: dict[str, ConfigEntry], port: ConfigEntry | None
 ) -> dict[str, ConfigEntry]:
     """Complete an advertised host with the node's port, which may come from any source."""
-    host = by_variable.get("node.advertise")
+    host = variable_entries.get("node.advertise")
     if host is None or ":" in str(host.value).rpartition("]")[2]:
-        return by_variable
-    return by_variable | {"node.advertise": replace(host, value=f"{host.value}:{port.value if port else NODE_PORT}")}
+        return variable_entries
+    return variable_entries | {
+        "node.advertise": replace(host, value=f"{host.value}:{port.value if port else NODE_PORT}")
+    }
 
 
 def _flatten_entries(tree: Mapping[str, ConfigEntry], prefix: str) -> Iterator[tuple[str, ConfigEntry]]:
@@ -169,7 +188,7 @@ def _flatten_entries(tree: Mapping[str, ConfigEntry], prefix: str) -> Iterator[t
 
 
 def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list[str]) -> dict[str, ConfigEntry]:
-    """Entries by the path of their setting; resolves ALIASES, and adds unknown and repeated paths to `errors`."""
+    """Key entries by their setting's canonical path. Unknown and repeated paths are added to `errors`."""
     entries: dict[str, ConfigEntry] = {}
     for path, entry in pairs:
         canonical = "games" if path == CONFIGURATIONS else ALIASES.get(path, path)
@@ -192,7 +211,10 @@ def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list
 
 
 def _is_null_for_default(entry: ConfigEntry, setting: catalog.SettingInfo) -> bool:
-    """Whether a file says `null` where that is not a value. A blank may be a forgotten value, and stays an error."""
+    """Whether a file says `null` for a setting that cannot be null, which stands for its default.
+
+    A blank may be a forgotten value, so it stays an error.
+    """
     return entry.value is None and bool(entry.written) and "null" not in setting.types and setting.default != "[]"
 
 
@@ -211,18 +233,18 @@ def _configurations_to_games(entry: ConfigEntry) -> ConfigEntry:
 
 
 def _merge_over_profile(entries: dict[str, ConfigEntry], errors: list[str]) -> dict[str, ConfigEntry]:
-    """The entries over those of their profile; an unknown profile is added to `errors`."""
-    chosen = entries.get("profile")
-    name = "local" if chosen is None else chosen.value
-    known = sorted(path.stem for path in PROFILES.glob("*.yaml"))
-    if not isinstance(name, str) or name not in known:
-        source = DEFAULT if chosen is None else chosen.source
+    """Add the values of the chosen profile as defaults to the entries. An unknown profile is added to `errors`."""
+    profile_entry = entries.get("profile")
+    name = "local" if profile_entry is None else profile_entry.value
+    profile_names = sorted(path.stem for path in PROFILES.glob("*.yaml"))
+    if not isinstance(name, str) or name not in profile_names:
+        source = DEFAULT if profile_entry is None else profile_entry.source
         text = "null" if name is None else format_for_message(name)
         errors.append(f"{source}: unknown profile {text}; use {all_settings()['profile'].allowed}")
         return {path: entry for path, entry in entries.items() if path != "profile"}
-    defaults = _resolve_setting_keys(
-        _flatten_entries(read_yaml(PROFILES / f"{name}.yaml", f"profile {name}"), ""), errors
-    )
+
+    profile_tree = read_yaml(PROFILES / f"{name}.yaml", f"profile {name}")
+    defaults = _resolve_setting_keys(_flatten_entries(profile_tree, ""), errors)
     return {path: ConfigEntry(entry.value, f"profile {name}") for path, entry in defaults.items()} | entries
 
 
@@ -242,15 +264,15 @@ def build_settings(entries: Mapping[str, ConfigEntry]) -> Settings:
 
 
 def nest_entries(entries: Mapping[str, ConfigEntry]) -> dict[str, object]:
-    """The values of the entries in nested sections."""
+    """Convert entries with dotted paths to nested dicts of their values."""
     tree: dict[str, object] = {}
     for path, entry in entries.items():
-        *above, name = path.split(".")
+        *section_names, name = path.split(".")
         section = tree
-        for key in above:
-            below = section.setdefault(key, {})
-            assert isinstance(below, dict)
-            section = below
+        for key in section_names:
+            subsection = section.setdefault(key, {})
+            assert isinstance(subsection, dict)
+            section = subsection
         section[name] = entry.value
     return tree
 
@@ -260,13 +282,14 @@ def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...
     names = [str(name) for name in detail["loc"]]
     prefixes = (".".join(names[:end]) for end in range(len(names), -1, -1))
     path = next(prefix for prefix in prefixes if prefix in all_settings() or prefix in catalog.all_sections())
-    within = detail["loc"][path.count(".") + 1 :]
-    return path, within[:2] if len(within) > 1 and isinstance(within[0], int) else ()
+    location = detail["loc"][path.count(".") + 1 :]
+    is_record_field = len(location) > 1 and isinstance(location[0], int)
+    return path, location[:2] if is_record_field else ()
 
 
 def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) -> str:
-    own = str(detail["ctx"]["error"]) if detail["type"] == "value_error" else None
-    reason = own or detail["msg"]
+    validator_message = str(detail["ctx"]["error"]) if detail["type"] == "value_error" else None
+    reason = validator_message or detail["msg"]
     path, field = _error_setting_path(detail)
     if path in catalog.all_sections():
         sources = dict.fromkeys(entry.source for name, entry in entries.items() if name.startswith(f"{path}."))
@@ -275,6 +298,7 @@ def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) ->
         return f"{path}: {reason}"
     if field:
         return f"{entries[path].source}: {path}, entry {int(field[0]) + 1}: {format_for_message(field[1])}: {reason}"
+
     value = entries[path].value
     if path.startswith("notify."):  # the URLs are secrets
         text = "not valid"
@@ -282,4 +306,5 @@ def _describe_error(detail: ErrorDetails, entries: Mapping[str, ConfigEntry]) ->
         text = catalog.format_yaml_value(value)
     else:
         text = format_for_message(list(value) if isinstance(value, tuple) else value)
-    return f"{entries[path].source}: {path} is {text}; {own or f'use {all_settings()[path].allowed}'}"
+    advice = validator_message or f"use {all_settings()[path].allowed}"
+    return f"{entries[path].source}: {path} is {text}; {advice}"

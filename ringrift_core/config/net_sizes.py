@@ -13,7 +13,8 @@ NAMED_SIZES = {  # blocks and channels, the smallest first
     "huge": (40, 256),
 }
 BLOCKS_MAX = 60
-CHANNELS_MIN, CHANNELS_MAX = 8, 384  # the largest checkpoint stays below 1 GiB
+CHANNELS_MIN = 8
+CHANNELS_MAX = 384  # the largest checkpoint stays below 1 GiB
 CUSTOM_SIZE = re.compile(r"([0-9]{1,6}) ?[x*\u00d7] ?([0-9]{1,6})")
 CUSTOM_SIZES = f"BLOCKSxCHANNELS from 1x{CHANNELS_MIN} to {BLOCKS_MAX}x{CHANNELS_MAX}"
 SIZE_CHOICES = f"{', '.join(NAMED_SIZES)} or {CUSTOM_SIZES}"
@@ -33,8 +34,9 @@ def parse_net_size(text: str) -> tuple[int, int]:
 
 def normalize_size(text: str) -> str:
     """The one spelling under which a size is stored and compared: `4 X 32` is `nano`. ValueError if it is invalid."""
-    shape = blocks, channels = parse_net_size(text)
-    return next((name for name, named in NAMED_SIZES.items() if named == shape), f"{blocks}x{channels}")
+    blocks, channels = parse_net_size(text)
+    names = (name for name, shape in NAMED_SIZES.items() if shape == (blocks, channels))
+    return next(names, f"{blocks}x{channels}")
 
 
 def can_grow(size: str, target: str) -> bool:

@@ -8,7 +8,7 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from ringrift_core.config import address_parsing as addresses
+from ringrift_core.config import address_parsing
 from ringrift_core.config.address_parsing import NODE_PORT, parse_address, parse_listen_host
 from ringrift_core.config.environment import PORT_MAX, format_for_message
 from ringrift_core.config.field_types import File, Folder
@@ -25,7 +25,7 @@ def default_node_id() -> str:
 
 
 def validate_peers(value: object, info: ValidationInfo) -> object:
-    """Peers as HOST:PORT, without duplicates; ValueError for an `https://` URL when this node has no TLS."""
+    """Normalize peers to distinct HOST:PORT. Raises ValueError for an `https://` URL if this node has no TLS."""
     texts = (value,) if isinstance(value, str) else parse_list(value)
     if not isinstance(texts, tuple | list):
         return texts
@@ -38,12 +38,12 @@ def validate_peers(value: object, info: ValidationInfo) -> object:
         if "https:" in text.lower() and info.data.get("tls_cert") is None:
             shown = format_for_message(text)
             raise ValueError(f"{shown} needs TLS, which is off on this node; use http://, or set tls_cert and tls_key")
-    return addresses.parse_peers(texts)
+    return address_parsing.parse_peers(texts)
 
 
 def split_hosts(value: object) -> object:
     """Host names from a list, or from a string with commas or spaces."""
-    return addresses.split_list(value) if isinstance(value, str) else parse_list(value)
+    return address_parsing.split_list(value) if isinstance(value, str) else parse_list(value)
 
 
 FILE_OR_NULL: JsonDict = {"allowed": "a file or null"}
@@ -110,7 +110,7 @@ class NodeSettings(SettingsSection):
     advertise: Address | None = Field(
         default=None, description="address at which other nodes reach this one; null: determined by the node"
     )
-    public_url: Annotated[str, AfterValidator(addresses.parse_public_url)] | None = Field(
+    public_url: Annotated[str, AfterValidator(address_parsing.parse_public_url)] | None = Field(
         default=None,
         description="URL of a web server in front of this node; if set, local users also need a token; null: none",
         json_schema_extra={"allowed": "a URL such as https://example.org/games/, or null"},

@@ -7,7 +7,7 @@ from pydantic import Field, model_validator
 
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
-RUNPOD_DISK_GB_MIN = 10  # of a volume
+RUNPOD_DISK_GB_MIN = 10  # the smallest volume that Runpod offers
 
 
 class MachineRequest(SettingsSection):
@@ -32,16 +32,19 @@ class MachineRequest(SettingsSection):
     @property
     def label(self) -> str:
         """A short description, which also distinguishes this entry from the others."""
-        what = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
-        return f"{self.provider}, {what}{', spot' if self.spot else ''}"
+        hardware = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
+        return f"{self.provider}, {hardware}{', spot' if self.spot else ''}"
 
 
 def check_provider_limits(machines: Iterable[MachineRequest]) -> None:
-    """ValueError for an entry that its provider would refuse. Stored plans are not checked, so they stay readable."""
-    for it in machines:
-        if it.provider == "runpod" and it.disk_gb < RUNPOD_DISK_GB_MIN:
+    """Raise ValueError for an entry that its provider would refuse.
+
+    Stored plans are not checked, so that they stay readable.
+    """
+    for machine in machines:
+        if machine.provider == "runpod" and machine.disk_gb < RUNPOD_DISK_GB_MIN:
             raise ValueError(
-                f"Runpod does not offer disks of {it.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more"
+                f"Runpod does not offer disks of {machine.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more"
             )
 
 

@@ -107,20 +107,22 @@ def apply_cluster_values(local: Settings, values: Mapping[str, object]) -> Setti
 
 
 def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object], dict[str, str]]:
-    """The values that this release can apply together, and for each other key the reason why it cannot."""
+    """Split values into those that this release can apply together, and an error message for each other key."""
     if _find_validation_error(values) is None:
         return dict(values), {}
-    usable: dict[str, object] = {}
-    while True:  # a value may be valid only together with a later one
+
+    # Accept one value at a time until a pass adds none, since a value may be valid only together with a later one.
+    valid_values: dict[str, object] = {}
+    while True:
         errors = dict[str, str]()
-        count = len(usable)
-        for key in sorted(values.keys() - usable.keys()):
-            if (error := _find_validation_error({**usable, key: values[key]})) is None:
-                usable[key] = values[key]
+        count = len(valid_values)
+        for key in sorted(values.keys() - valid_values.keys()):
+            if (error := _find_validation_error({**valid_values, key: values[key]})) is None:
+                valid_values[key] = values[key]
             else:
                 errors[key] = error
-        if len(usable) == count:
-            return usable, errors
+        if len(valid_values) == count:
+            return valid_values, errors
 
 
 def _find_validation_error(values: Mapping[str, object]) -> str | None:
@@ -132,13 +134,16 @@ def _find_validation_error(values: Mapping[str, object]) -> str | None:
 
 
 def validate_cluster_values(values: Mapping[str, object]) -> Settings:
-    """The default settings with these cluster-wide values; errors as for `apply_cluster_values`."""
+    """Build the default settings with these cluster-wide values.
+
+    Raises ConfigError if a key is unknown or per node, or a value is invalid.
+    """
     for key in values:
         if get_scope(key) is SettingScope.NODE:
             raise ConfigError(f"{key} is a per-node setting; set it in that node's file or flags, and restart the node")
     # The default data folder is the current one, which need not be valid here
-    plain = {"node.data_dir": "/", **{key: _lists_to_tuples(value) for key, value in values.items()}}
-    return build_settings({key: ConfigEntry(value, CLUSTER_SOURCE) for key, value in plain.items()})
+    plain_values = {"node.data_dir": "/", **{key: _lists_to_tuples(value) for key, value in values.items()}}
+    return build_settings({key: ConfigEntry(value, CLUSTER_SOURCE) for key, value in plain_values.items()})
 
 
 def _merge_by_scope(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:

@@ -71,27 +71,34 @@ def unknown_setting_error(path: str) -> ConfigError:
     top = path.split(".", maxsplit=1)[0]
     if top in RETIRED_SECTIONS:
         return ConfigError(f"remove {top}: {RETIRED_SECTIONS[top]}")
-    if near := suggest_setting(path):
-        return ConfigError(f"unknown setting {format_for_message(path)}; did you mean {near}?")
+    if suggestion := suggest_setting(path):
+        return ConfigError(f"unknown setting {format_for_message(path)}; did you mean {suggestion}?")
     section, _, _ = path.rpartition(".")
-    known = (*all_sections(), *all_settings())
-    names = [name.rpartition(".")[2] for name in known if name.rpartition(".")[0] == section]
-    where = f"{section} has" if names and section else "the sections are"
-    return ConfigError(f"unknown setting {format_for_message(path)}; {where} {', '.join(names or all_sections())}")
+    known_paths = (*all_sections(), *all_settings())
+    names = [name.rpartition(".")[2] for name in known_paths if name.rpartition(".")[0] == section]
+    introduction = f"{section} has" if names and section else "the sections are"
+    return ConfigError(
+        f"unknown setting {format_for_message(path)}; {introduction} {', '.join(names or all_sections())}"
+    )
 
 
 def suggest_setting(path: str) -> str | None:
-    """The setting probably meant: the same name in another section, a similar name in this one, or a similar path."""
+    """Guess which setting an unknown path means, or return None.
+
+    This tries the same name in another section, then a similar name in the same section, then a similar path.
+    """
     section, _, name = path.rpartition(".")
-    known = [*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS]
-    same = [other for other in known if other.rpartition(".")[2] == name]
-    if same:
-        return same[0]
-    beside = {other.rpartition(".")[2]: other for other in known if other.rpartition(".")[0] == section}
-    close = get_close_matches(name, beside, 1)
-    if close:
-        return beside[close[0]]
-    return next(iter(get_close_matches(path, all_settings(), 1, SIMILARITY_MIN)), None)
+    known_paths = [*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS]
+    namesakes = [other for other in known_paths if other.rpartition(".")[2] == name]
+    if namesakes:
+        return namesakes[0]
+
+    siblings = {other.rpartition(".")[2]: other for other in known_paths if other.rpartition(".")[0] == section}
+    matches = get_close_matches(name, siblings, n=1)
+    if matches:
+        return siblings[matches[0]]
+
+    return next(iter(get_close_matches(path, all_settings(), n=1, cutoff=SIMILARITY_MIN)), None)
 
 
 def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[SettingInfo]:
@@ -101,15 +108,28 @@ def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[Settin
         if isinstance(field_type, type) and issubclass(field_type, SettingsSection):
             yield from _walk_settings(field_type, f"{prefix}{name}.")
             continue
+
         spec = schema["properties"][name]
         default = "" if field.default is PydanticUndefined else format_yaml_value(field.default)
         variants = spec.get("anyOf", [spec])
-        words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
-        types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
-        choices = tuple(word for fixed in words for word in fixed)
-        allowed = _describe_allowed(spec)
-        full_spec = {**spec, "$defs": schema.get("$defs", {})}
-        yield SettingInfo(f"{prefix}{name}", allowed, default, field.description or "", types, choices, full_spec)
+        types = set()
+        choices: list[str] = []
+        for variant in variants:
+            if "enum" in variant:
+                choices += variant["enum"]
+            elif "const" in variant:
+                choices.append(variant["const"])
+            else:
+                types.add(str(variant.get("type")))
+        yield SettingInfo(
+            path=f"{prefix}{name}",
+            allowed=_describe_allowed(spec),
+            default=default,
+            meaning=field.description or "",
+            types=frozenset(types),
+            choices=tuple(choices),
+            schema={**spec, "$defs": schema.get("$defs", {})},
+        )
 
 
 def _walk_sections(model: type[SettingsSection], prefix: str) -> Iterator[tuple[str, str]]:
@@ -124,7 +144,9 @@ def _describe_allowed(spec: dict[str, Any]) -> str:
     if "allowed" in spec:
         return str(spec["allowed"])
     if "anyOf" in spec:
-        return " or ".join("null" if it.get("type") == "null" else _describe_allowed(it) for it in spec["anyOf"])
+        return " or ".join(
+            "null" if variant.get("type") == "null" else _describe_allowed(variant) for variant in spec["anyOf"]
+        )
     if "const" in spec:
         return str(spec["const"])
     if "enum" in spec:

@@ -31,21 +31,25 @@ class SettingsPatch:
 
 
 def parse_patch(current: Values, values: Values, unset: Iterable[str], *, prune: bool = False) -> SettingsPatch:
-    """Resolve the keys of a request and parse values that are text; `prune` unsets all others. ConfigError."""
+    """Resolve the keys of a request, and parse the values that are given as text.
+
+    With `prune`, every current key that the request does not mention is unset. Raises ConfigError for an unknown,
+    per-node or repeated key, or a value that cannot be parsed.
+    """
     entries = [(_resolve_key(key), value) for key, value in values.items()]
-    removed = [key if key in current else _resolve_key(key) for key in unset]  # another release may have set it
-    keys = [*(key for key, _ in entries), *removed]
+    unset_keys = [key if key in current else _resolve_key(key) for key in unset]  # another release may have set it
+    keys = [*(key for key, _ in entries), *unset_keys]
     if repeated := [key for key in keys if keys.count(key) > 1]:
         raise ConfigError(f"{repeated[0]} is given twice; keep one")
     if prune:
-        removed += [key for key in current if key not in keys]
-    return SettingsPatch({key: _parse_value(key, value) for key, value in entries}, tuple(removed))
+        unset_keys += [key for key in current if key not in keys]
+    return SettingsPatch({key: _parse_value(key, value) for key, value in entries}, tuple(unset_keys))
 
 
 def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
-    """Check the whole configuration that a change leaves, and normalize the new values; ConfigError.
+    """Check the configuration that results from a patch, and return the patch with normalized values.
 
-    Current values that this release cannot use do not block a change of others.
+    Raises ConfigError if it is invalid. Current values that this release cannot use do not block a change of others.
     """
     usable, _ = scopes.split_valid_values(current)
     remaining = {key: value for key, value in usable.items() if key not in patch.unset}
@@ -58,7 +62,7 @@ def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
 
 
 def reject_per_node_key(key: str) -> None:
-    """ConfigError, with what to do instead, if the key is that of a per-node setting."""
+    """Raise a ConfigError that says what to do instead, if the key names a per-node setting."""
     if key == "profile":
         raise ConfigError("profile is a per-node setting; to use its values, `config apply` a file that names it")
     if key in all_settings() and scopes.get_scope(key) is scopes.SettingScope.NODE:
@@ -68,7 +72,10 @@ def reject_per_node_key(key: str) -> None:
 
 
 def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
-    """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
+    """Return the cluster-wide values of a settings file and its profile, and warnings about its other entries.
+
+    Raises ConfigError if the file is invalid or has no such values.
+    """
     entries, migration = read_file_with_profile(file)
     values = {key: _entry_to_value(key, entry) for key, entry in entries.items() if key in scopes.cluster_keys()}
     if not values and "profile" not in entries:
@@ -111,13 +118,15 @@ def find_overridden_values(explicit: Values, in_force: Values) -> Values:
 
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
-    """Name the first few local values, each with the value that `owner` has."""
-    named = [
+    """Describe the first few local values, each beside the value in force, which is labelled `owner`."""
+    descriptions = [
         f"{key} is {format_yaml_value(value)} ({owner}: {format_yaml_value(in_force[key])})"
         for key, value in local.items()
     ]
-    more = f", and {len(named) - DIFFERENCES_SHOWN_MAX} more" if len(named) > DIFFERENCES_SHOWN_MAX else ""
-    return ", ".join(named[:DIFFERENCES_SHOWN_MAX]) + more
+    more = (
+        f", and {len(descriptions) - DIFFERENCES_SHOWN_MAX} more" if len(descriptions) > DIFFERENCES_SHOWN_MAX else ""
+    )
+    return ", ".join(descriptions[:DIFFERENCES_SHOWN_MAX]) + more
 
 
 @cache
@@ -125,8 +134,8 @@ def _cluster_defaults() -> Values:
     return cluster_values(scopes.validate_cluster_values({}))
 
 
-def _resolve_key(typed: str) -> str:
-    key = ALIASES.get(typed, typed)
+def _resolve_key(typed_key: str) -> str:
+    key = ALIASES.get(typed_key, typed_key)
     if key in all_sections():
         raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
     if scopes.get_scope(key) is scopes.SettingScope.NODE:

@@ -19,7 +19,7 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
-MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
+MACHINES_MAX = 8  # machines per training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
 TrustLevelName = Literal["own", "rented", "invited"]  # each level includes the machines of those before it
@@ -176,7 +176,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
 
     @property
     def allows_diloco(self) -> bool:
-        """Whether DiLoCo is requested: by name, or by a number of machines that have no other way to share a run."""
+        """Whether DiLoCo may be used: `diloco` is set, or `machines` is a number and there is no trusted network."""
         return self.diloco or (self.machines != "auto" and self.trusted_network is None)
 
     @property
@@ -329,12 +329,12 @@ class PriorityWeights(SettingsSection):
 
     @property
     def total(self) -> float:
-        """Their sum, above 0."""
+        """The sum of the weights, which is always positive."""
         return self.staleness + self.elo_velocity + self.curriculum + self.quality + self.data_deficit
 
     @property
     def normalised(self) -> "PriorityWeights":
-        """The same proportions with the sum 1."""
+        """The weights scaled to a sum of 1."""
         return PriorityWeights(**{name: value / self.total for name, value in self})
 
 
@@ -352,7 +352,7 @@ class SchedulerSettings(SettingsSection):
     )
 
     def min_share_per_game(self, games: int) -> float:
-        """The least share of one of `games` configurations."""
+        """Return the share of selfplay that each of `games` configurations is guaranteed."""
         return min(self.minimum_share, 1 / max(1, games))
 
 
@@ -476,7 +476,7 @@ class StateLogSettings(SettingsSection):
 
 
 def validate_webhook_url(value: SecretStr) -> SecretStr:
-    """The value if it is an http:// or https:// URL, else ValueError."""
+    """Return the value if it is an http:// or https:// URL. Raises ValueError otherwise."""
     try:
         parts = urlsplit(value.get_secret_value())
         is_valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
@@ -515,9 +515,9 @@ class NotifySettings(SettingsSection):
     @property
     def webhook_urls(self) -> dict[str, str]:
         """Each distinct URL, by a name that is safe to show."""
-        named = {"notify.url": self.url} | {f"notify.urls[{index}]": url for index, url in enumerate(self.urls)}
+        urls_by_name = {"notify.url": self.url} | {f"notify.urls[{index}]": url for index, url in enumerate(self.urls)}
         receivers: dict[str, str] = {}
-        for name, url in named.items():
+        for name, url in urls_by_name.items():
             if url is not None and url.get_secret_value() not in receivers.values():
                 receivers[name] = url.get_secret_value()
         return receivers

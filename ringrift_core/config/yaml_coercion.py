@@ -19,7 +19,7 @@ WITH_COMMA = re.compile("[-+]?[0-9][0-9.]*,[0-9.,]+")
 
 
 def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
-    """The entry with its value in the form that the setting needs; ConfigError when the value is ambiguous."""
+    """Convert an entry's value to the form that its setting needs. Raises ConfigError if it is ambiguous."""
     if entry.value is None and setting.default == "[]":
         return replace(entry, value=())
     coerced = input_coercion.coerce_value(entry.value, setting.schema, setting.path)
@@ -30,6 +30,8 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
         return entry
     if not setting.types & {"integer", "number", "boolean"}:
         return replace(entry, value=coerced)
+
+    # Numbers and booleans are checked as they were written, with or without quotes.
     is_text = isinstance(entry.value, str)
     written = normalize("NFKC", str(entry.value)[: NUMBER_CHARS_MAX + 1]).strip() if is_text else entry.written
     _reject_ambiguous_number(written, entry, setting)

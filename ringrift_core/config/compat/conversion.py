@@ -40,7 +40,9 @@ def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> 
     if migration.ignored:
         text += "\n# Left out, because these have no effect:\n"
     for name in migration.ignored:
-        text += f"#   {printable_name(name)}" + (f": {RETIRED_SECTIONS[name]}\n" if name in RETIRED_SECTIONS else "\n")
+        advice = f": {RETIRED_SECTIONS[name]}" if name in RETIRED_SECTIONS else ""
+        text += f"#   {printable_name(name)}{advice}\n"
+
     try:
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
@@ -55,15 +57,18 @@ def convert_file(source: Path, target: Path, environment: Mapping[str, str]) -> 
 
 
 def _render_converted_file(source: Path, environment: Mapping[str, str]) -> tuple[str, MigrationReport]:
+    """Detect whether a file is a `node.conf`, a hosts file or a settings file, and return its converted text."""
     lines = (read_settings_text(source, str(source), "a settings file", FILE_BYTES_MAX) or "").splitlines()
-    first = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
-    if source.suffix == ".conf" or ASSIGNMENT.match(first):
+    first_line = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
+    if source.suffix == ".conf" or ASSIGNMENT.match(first_line):
         conf = read_node_conf(source)
         assignments = (f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items())
         return "".join(assignments), conf.migration
+
     if not read_yaml(source, str(source)).keys().isdisjoint(GROUPS):
         hosts = read_hosts(source)
         return _dump_yaml({HOSTS: hosts.fields_by_host}), hosts.migration
+
     load_settings(source, environment={})  # reports invalid names and values
     entries, migration = read_settings_file(source, environment, [])
     return _dump_yaml(nest_entries(entries)), migration

@@ -10,7 +10,7 @@ from ringrift_core.config.environment import VARIABLES
 PEERS = "RINGRIFT_P2P_PEERS"
 ADVERTISE = "RINGRIFT_P2P_ADVERTISE"
 ADVERTISE_PORT = "RINGRIFT_ADVERTISE_PORT"
-RENAMED = {  # of several names for one variable, the first applies
+RENAMED = {  # if several names map to one variable, the first applies
     "NODE_ID": "RINGRIFT_NODE_ID",
     "P2P_PORT": "RINGRIFT_P2P_PORT",
     "PEER_LIST": PEERS,
@@ -25,19 +25,26 @@ VARIABLE_NAME = re.compile("[A-Z_][A-Z0-9_]*|[a-z_]+")
 
 
 def find_old_variable_names(names: Iterable[str]) -> list[str]:
-    """The names of a file that belong to the original service; none if the file is in our format."""
-    unknown = [name for name in dict.fromkeys(names) if name not in VARIABLES]
-    markers = [name for name in unknown if name in MARKERS]
+    """Return the variable names that belong to the original service. A file in our format has none."""
+    unknown_names = [name for name in dict.fromkeys(names) if name not in VARIABLES]
+    markers = [name for name in unknown_names if name in MARKERS]
     if len(markers) < OLD_NAMES_MIN:
         return markers
-    known = (*VARIABLES, *TRANSLATED)
-    return [name for name in unknown if name in MARKERS or (VARIABLE_NAME.fullmatch(name) and not is_typo(name, known))]
+    known_names = (*VARIABLES, *TRANSLATED)
+    return [
+        name
+        for name in unknown_names
+        if name in MARKERS or (VARIABLE_NAME.fullmatch(name) and not is_typo(name, known_names))
+    ]
 
 
 def translate_variables(
     values: Mapping[str, str], original: list[str], file: str
 ) -> tuple[dict[str, str], MigrationReport]:
-    """The values for our variables, by their keys in RENAMED; a variable that is set under our name is left alone."""
+    """Convert the values of renamed variables. Return them under their old names, together with a report.
+
+    An old name is ignored if the file also sets our name. `original` lists all old names in the file.
+    """
     translated = {}
     mapped = dict[str, str]()
     ignored = []
@@ -53,11 +60,12 @@ def translate_variables(
                 mapped[ADVERTISE_PORT] = target
         elif target == PEERS:
             # A cluster uses TLS everywhere or nowhere, so an https:// URL among plain peers is a web proxy.
-            plain = [peer for peer in split_list(text) if not peer.lower().startswith("https:")]
-            if "@" not in text and 0 < len(plain) < len(split_list(text)):
-                text = ",".join(plain)
+            plain_peers = [peer for peer in split_list(text) if not peer.lower().startswith("https:")]
+            if "@" not in text and 0 < len(plain_peers) < len(split_list(text)):
+                text = ",".join(plain_peers)
                 ignored.append(f"the https:// URLs in {name}")
         translated[name] = text
+
     ignored += [name for name in original if name not in mapped]
     advice = (LISTEN_ADVICE,) if mapped and "RINGRIFT_P2P_HOST" not in values else ()
     return translated, MigrationReport(file, mapped, tuple(ignored), advice)

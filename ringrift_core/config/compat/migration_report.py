@@ -10,7 +10,7 @@ from difflib import SequenceMatcher
 
 from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_for_message
 
-OLD_NAMES_MIN = 3  # identify a file of the original service; someone who guesses names may hit one or two
+OLD_NAMES_MIN = 3  # this many old names identify a file of the original service; a guess may hit one or two
 ABBREVIATION_CHARS_MIN = 3
 STEM_CHARS_MIN = 5
 
@@ -20,13 +20,13 @@ class MigrationReport:
     """The names of a file that are mapped to ours, and those that have no effect."""
 
     file: str = ""
-    mapped: Mapping[str, str] = field(default_factory=dict)  # our name by the one in the file
+    mapped: Mapping[str, str] = field(default_factory=dict)  # from the name in the file to ours
     ignored: tuple[str, ...] = ()
     advice: tuple[str, ...] = ()
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """One line for the whole file; none if there is nothing to report."""
+        """One warning that lists the mapped and ignored settings and the advice, if there are any."""
         if not (self.mapped or self.ignored):
             return (f"{self.file}: {'; '.join(self.advice)}",) if self.advice else ()
         command = f"ringrift-p2p config convert {shlex.quote(self.file)}"
@@ -42,14 +42,15 @@ class MigrationReport:
 
 
 def printable_name(name: str) -> str:
-    """A name from a user's file as one short line."""
+    """Return a name from a user's file, escaped and shortened if it would not fit on a line."""
     return name if name.isprintable() and len(name) <= SHOWN_CHARS_MAX else format_for_message(name)
 
 
 def is_typo(name: str, known: Iterable[str]) -> bool:
-    """Whether a name is a known one with one edit or with other forms of its words, apart from case and separators.
+    """Whether a name looks like a misspelling of a known one.
 
-    A looser match would reject valid names of the original service, such as `min_batch_size`.
+    Ignoring case and separators, it may differ by one edit or use other forms of the same words. A looser match would
+    reject valid names of the original service, such as `min_batch_size`.
     """
     name = name.lower().replace("-", "_")
     return any(_is_within_one_edit(name, other) or _has_same_words(name, other) for other in map(str.lower, known))
@@ -65,7 +66,10 @@ def _is_within_one_edit(name: str, other: str) -> bool:
 
 
 def _has_same_words(name: str, other: str) -> bool:
-    """As `auto_promotion` and `auto_promote` have. A single word is too little evidence."""
+    """Whether two names consist of forms of the same words, like `auto_promotion` and `auto_promote`.
+
+    Names of a single word never match, because that is too little evidence.
+    """
     section, _, name = name.rpartition(".")
     other_section, _, other = other.rpartition(".")
     words = name.split("_")

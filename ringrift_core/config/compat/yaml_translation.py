@@ -17,7 +17,7 @@ from ringrift_core.config.readers.strict_yaml import ConfigEntry
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, RETIRED_BACKENDS
 from ringrift_core.config.settings_catalog import all_sections, all_settings
 
-Leaves = Sequence[tuple[str, ConfigEntry]]  # with dotted paths, which a faulty file may repeat
+Leaves = Sequence[tuple[str, ConfigEntry]]  # entries with their dotted paths, which a faulty file may repeat
 
 RENAMED = {
     "gauntlet.games_per_baseline": "evaluation.games",
@@ -49,29 +49,33 @@ PLACEHOLDER = re.compile(r"\$\{(\w+)\}")
 
 
 def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]) -> tuple[Leaves, MigrationReport]:
-    """The entries of a file under our names; typos are passed on, so that the caller reports them."""
+    """Translate a file's entries to our names. Typos are passed on, so that the caller reports them."""
     markers = [path for path, entry in leaves if _is_old_format_marker(path, entry)]
     if not markers:
         return leaves, MigrationReport()
+
     is_original_file = len(markers) >= OLD_NAMES_MIN
     is_old = _is_original_entry if is_original_file else _is_old_format_marker
-    own = [(path, entry) for path, entry in leaves if not is_old(path, entry)]
-    explicit = {ALIASES.get(path, path) for path, _ in own}
+    own_leaves = [(path, entry) for path, entry in leaves if not is_old(path, entry)]
+    explicit_paths = {ALIASES.get(path, path) for path, _ in own_leaves}
+
     translated: dict[str, ConfigEntry] = {}
     mapped = {}
     ignored = []
     for path, entry in _expand_mapped_sections([leaf for leaf in leaves if is_old(*leaf)]):
         target = TARGETS.get(path, "")
-        applies = bool(target) and (target not in explicit or path in SWITCHES)
+        applies = bool(target) and (target not in explicit_paths or path in SWITCHES)
         value = _translate_entry(path, entry, translated.get(target), environment) if applies else None
         if value is None:
             ignored.append(path)
         else:
-            mapped[path], translated[target] = target, replace(value, source=f"{entry.source} ({path})")
-    own = [(path, entry) for path, entry in own if ALIASES.get(path, path) not in translated]
-    guessed = [] if is_original_file else [path for path in ignored if path in RETIRED_SECTIONS]
-    advice = tuple(f"{section}: {RETIRED_SECTIONS[section]}" for section in guessed)
-    return [*own, *translated.items()], MigrationReport(file, mapped, tuple(ignored), advice)
+            mapped[path] = target
+            translated[target] = replace(value, source=f"{entry.source} ({path})")
+
+    own_leaves = [(path, entry) for path, entry in own_leaves if ALIASES.get(path, path) not in translated]
+    guessed_sections = [] if is_original_file else [path for path in ignored if path in RETIRED_SECTIONS]
+    advice = tuple(f"{section}: {RETIRED_SECTIONS[section]}" for section in guessed_sections)
+    return [*own_leaves, *translated.items()], MigrationReport(file, mapped, tuple(ignored), advice)
 
 
 def _is_old_format_marker(path: str, entry: ConfigEntry) -> bool:
@@ -88,23 +92,31 @@ def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
     """Whether an entry, in a file of the original service, is one of its options."""
     if _is_old_format_marker(path, entry):
         return True
-    known = (*all_settings(), *all_sections(), *ALIASES, *TARGETS, CONFIGURATIONS)
-    return path not in known and path.rpartition(".")[0] in MARKERS and not is_typo(path, known)
+    known_paths = (*all_settings(), *all_sections(), *ALIASES, *TARGETS, CONFIGURATIONS)
+    return path not in known_paths and path.rpartition(".")[0] in MARKERS and not is_typo(path, known_paths)
 
 
 def _expand_mapped_sections(leaves: Leaves) -> Iterator[tuple[str, ConfigEntry]]:
     """Open the sections that contain a mapped name; the others are reported as a whole."""
     for path, entry in leaves:
         children = {f"{path}.{name}": child for name, child in (entry.below or {}).items()}
-        yield from children.items() if children.keys() & TARGETS.keys() else [(path, entry)]
+        if children.keys() & TARGETS.keys():
+            yield from children.items()
+        else:
+            yield path, entry
 
 
 def _translate_entry(
     path: str, entry: ConfigEntry, previous: ConfigEntry | None, environment: Mapping[str, str]
 ) -> ConfigEntry | None:
-    """The entry for our setting, which may already have a `previous` one; None if the value sets nothing."""
-    if TARGETS[path] == "notify.url" and (placeholder := PLACEHOLDER.fullmatch(str(entry.value))):
-        entry = ConfigEntry(environment.get(placeholder[1]), entry.source)
+    """Convert an old entry to one for our setting, or return None if its value sets nothing.
+
+    `previous` is what other entries have given the same setting. Slurm options are appended to it.
+    """
+    if TARGETS[path] == "notify.url":
+        placeholder = PLACEHOLDER.fullmatch(str(entry.value))
+        if placeholder:
+            entry = ConfigEntry(environment.get(placeholder[1]), entry.source)
     if entry.value in (None, "", ()):
         return None
     if path in SWITCHES:

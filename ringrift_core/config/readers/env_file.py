@@ -50,7 +50,7 @@ class Assignment:
 
 @dataclass(frozen=True, slots=True)
 class NodeConf:
-    """The content of a file."""
+    """The variables in a `node.conf`, and the settings that they override."""
 
     variables: Mapping[str, Assignment]  # by name, without empty values
     settings: Mapping[str, ConfigEntry]  # settings that they override, by dotted path
@@ -91,20 +91,26 @@ def read_node_conf(path: Path) -> NodeConf:
 
 
 def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
-    """The valid lines of a file; the others are added to `errors`. ConfigError if the file cannot be read."""
+    """Parse a file's valid lines, and add the others to `errors`. Raises ConfigError if it cannot be read."""
     name = str(path) if str(path).isprintable() else repr(str(path))
     content = read_settings_text(path, name, "a file with lines such as RINGRIFT_NODE_ID=gpu-1", FILE_BYTES_MAX)
     if content is None and path != NODE_CONF:
         raise ConfigError(f"{name}: this file does not exist; use the path of an existing one, or create it")
     if content is None:
         return EMPTY_CONF
-    numbered = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
-    lines = {source: line for source, line in numbered if line and line[0] not in "#;"}
-    original = find_old_variable_names(_parse_variable_name(line) for line in lines.values() if "=" in line)
-    assignments = _parse_lines(lines, set(original), errors)
-    translated, migration = translate_variables({key: value.text for key, value in assignments.items()}, original, name)
+
+    numbered_lines = ((f"{name}:{number}", _strip_line(line)) for number, line in enumerate(content.split("\n"), 1))
+    lines = {source: line for source, line in numbered_lines if line and line[0] not in "#;"}
+    old_names = find_old_variable_names(_parse_variable_name(line) for line in lines.values() if "=" in line)
+    assignments = _parse_lines(lines, set(old_names), errors)
+
+    # Rename the variables of the original service. Our own names take precedence.
+    translated, migration = translate_variables(
+        {key: value.text for key, value in assignments.items()}, old_names, name
+    )
     variables = {RENAMED[key]: Assignment(text, assignments[key].source) for key, text in translated.items()}
     variables |= {key: assignment for key, assignment in assignments.items() if key in VARIABLES}
+
     entries = []
     for variable, assignment in variables.items():
         with env.catch_config_error(errors):
@@ -112,10 +118,10 @@ def parse_node_conf(path: Path, errors: list[str]) -> NodeConf:
     return NodeConf(variables, dict(filter(None, entries)), migration)
 
 
-def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]) -> dict[str, Assignment]:
-    """The values that are not empty, by name. Those of ignored variables are not validated."""
+def _parse_lines(lines: Mapping[str, str], old_names: set[str], errors: list[str]) -> dict[str, Assignment]:
+    """Parse assignments, and return those with a value by name. Ignored old variables are not validated."""
     assignments: dict[str, Assignment] = {}
-    ignored = original - TRANSLATED
+    ignored = old_names - TRANSLATED
     for source, line in lines.items():
         if (error := _find_multiline_error(line, source)) is not None:
             errors.append(error)
@@ -124,7 +130,7 @@ def _parse_lines(lines: Mapping[str, str], original: set[str], errors: list[str]
             continue
         with env.catch_config_error(errors):
             name, text = _parse_assignment(line, source)
-            if name in assignments and not original:  # the original's scripts append lines, and the last one applies
+            if name in assignments and not old_names:  # the original's scripts append lines, and the last one applies
                 raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
             assignments[name] = Assignment(text, source)
     return {name: assignment for name, assignment in assignments.items() if assignment.text}
@@ -144,14 +150,19 @@ def _parse_variable_name(line: str) -> str:
 
 def _parse_assignment(line: str, source: str) -> tuple[str, str]:
     name = _parse_variable_name(line)
-    _, equals, after = line.partition("=")
+    _, equals, raw_value = line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")
     if name not in VARIABLES and name not in TRANSLATED:
-        near = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], 1, env.SIMILARITY_MIN)
-        advice = f"; did you mean {near[0]}?" if near else "; docs/reference/configuration.md lists all variables"
+        suggestions = get_close_matches(name.upper(), [*VARIABLES, *RENAMED], n=1, cutoff=env.SIMILARITY_MIN)
+        advice = (
+            f"; did you mean {suggestions[0]}?"
+            if suggestions
+            else "; docs/reference/configuration.md lists all variables"
+        )
         raise ConfigError(f"{source}: unknown variable {env.format_for_message(name)}{advice}")
-    text = _unquote_value(after.lstrip(BLANKS), source)
+
+    text = _unquote_value(raw_value.lstrip(BLANKS), source)
     if name in TRANSLATED or VARIABLES[name].kind is not env.TEXT:
         text = env.clean_env_value(text)
     if not text.isprintable():
@@ -162,8 +173,9 @@ def _parse_assignment(line: str, source: str) -> tuple[str, str]:
 def _strip_line(line: str) -> str:
     """A line without blanks at its ends, except one that a backslash escapes at the end."""
     stripped = line.strip(BLANKS)
-    escaped = (len(stripped) - len(stripped.rstrip("\\"))) % 2
-    return line.lstrip(BLANKS)[: len(stripped) + escaped]
+    trailing_backslashes = len(stripped) - len(stripped.rstrip("\\"))
+    escaped_blanks = trailing_backslashes % 2
+    return line.lstrip(BLANKS)[: len(stripped) + escaped_blanks]
 
 
 def _unquote_value(text: str, source: str) -> str:
@@ -171,16 +183,18 @@ def _unquote_value(text: str, source: str) -> str:
     quote = text[:1]
     if quote not in {"'", '"'}:
         return _unescape(text, source)
+
     value = ""
-    at = 1
-    while at < len(text) and text[at] != quote:
-        if quote == '"' and text[at] == "\\" and text[at + 1 : at + 2] in DOUBLE_QUOTE_ESCAPES:
-            at += 1
-        value += text[at : at + 1]
-        at += 1
-    if at >= len(text):
+    index = 1
+    while index < len(text) and text[index] != quote:
+        if quote == '"' and text[index] == "\\" and text[index + 1 : index + 2] in DOUBLE_QUOTE_ESCAPES:
+            index += 1
+        value += text[index : index + 1]
+        index += 1
+
+    if index >= len(text):
         raise _MultilineError(f"{source}: a quote is not closed; close it on the same line")
-    if at != len(text) - 1 and not COMMENT.match(text, at + 1):
+    if index != len(text) - 1 and not COMMENT.match(text, index + 1):
         raise ConfigError(
             f"{source}: there is text after the closing quote; remove it, or start it with ` #` to make it a comment"
         )
@@ -189,14 +203,14 @@ def _unquote_value(text: str, source: str) -> str:
 
 def _unescape(text: str, source: str) -> str:
     value = ""
-    at = 0
-    while at < len(text):
-        if text[at] == "\\":
-            at += 1
-            if at == len(text):
+    index = 0
+    while index < len(text):
+        if text[index] == "\\":
+            index += 1
+            if index == len(text):
                 raise _MultilineError(f"{source}: the line ends with a backslash; put the value on one line")
-        value += text[at]
-        at += 1
+        value += text[index]
+        index += 1
     return value
 
 

@@ -1,7 +1,7 @@
 """Reads the machines that are reached over SSH from a file such as `config/distributed_hosts.yaml`.
 
 The `distributed_hosts.yaml` and `remote_hosts.yaml` of the original AI service are read too. As in settings files,
-an unknown name is an error, unless the file has several names of that service and this one is no typo.
+an unknown name is an error, unless the file has several names of that service and this one is not a typo.
 """
 
 import re
@@ -42,8 +42,8 @@ class SshHost(SettingsSection):
     ssh_port: Annotated[int, Field(ge=1, le=65535)] | None = None
     ssh_user: str | None = None
     ssh_key: str | None = None  # the file of a private key
-    address: str | None = None  # at which the other nodes reach it, if that is not `ssh_host`
-    status: str = READY  # a machine with any other one is left out
+    address: str | None = None  # where the other nodes reach the machine, if not at `ssh_host`
+    status: str = READY  # a machine with any other status is left out
 
     @property
     def peer_address(self) -> str:
@@ -56,7 +56,7 @@ class SshHost(SettingsSection):
         return None if self.ssh_key is None else str(Path(self.ssh_key).expanduser())
 
 
-FIELDS = tuple(name for name in SshHost.model_fields if name != "name")  # that a file may have
+FIELDS = tuple(name for name in SshHost.model_fields if name != "name")  # the fields that a file may have
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class HostsFile:
 
     hosts: tuple[SshHost, ...]
     ignored_entries: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
-    fields_by_host: dict[str, dict[str, Plain]]  # under our names, also of machines that are not in use
+    fields_by_host: dict[str, dict[str, Plain]]  # the translated fields of all machines, including unused ones
     migration: MigrationReport
 
     @property
@@ -77,29 +77,33 @@ class HostsFile:
 
 def read_hosts(path: Path) -> HostsFile:
     """Read the machines; ConfigError lists all mistakes with their lines. Unused machines may lack valid values."""
-    top = read_yaml(path, str(path))
-    listed = [host for group, entry in top.items() if group in GROUPS for host in (entry.below or {}).items()]
-    if not listed:
+    sections = read_yaml(path, str(path))
+    machines = [host for group, entry in sections.items() if group in GROUPS for host in (entry.below or {}).items()]
+    if not machines:
         raise ConfigError(
             f"{path}: no machines are listed; add `hosts:` with a line `NAME: {{ssh_host: ADDRESS}}` under it for "
             "each machine"
         )
-    mapped = {group: HOSTS for group in top if group in GROUPS and group != HOSTS}
-    is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in listed)
-    ignored = [name for name in top if name not in GROUPS]
-    unread = [f"{top[name].source}: {format_for_message(name)}" for name in ignored]
-    errors = list(_find_structure_errors(top, listed))
+
+    mapped = {group: HOSTS for group in sections if group in GROUPS and group != HOSTS}
+    is_original = bool(mapped) or any(ORIGINAL_FIELDS.intersection(entry.below or ()) for _, entry in machines)
+    ignored = [name for name in sections if name not in GROUPS]
+    ignored_entries = [f"{sections[name].source}: {format_for_message(name)}" for name in ignored]
+    errors = list(_find_structure_errors(sections, machines))
+
     hosts = []
     advice = []
     fields_by_host: dict[str, dict[str, Plain]] = {}
-    for name, entry in listed:
+    for name, entry in machines:
         if name in fields_by_host:
             errors.append(f"{entry.source}: {format_for_message(name)} is listed twice; keep one of them")
         entries = entry.below or {}
         fields, migration = _translate_old_fields(entries, is_original=is_original)
         mapped |= migration.mapped
         ignored += [f"{HOSTS}.*.{key}" for key in migration.ignored]
-        unread += [f"{entries[key].source}: {format_for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored]
+        ignored_entries += [
+            f"{entries[key].source}: {format_for_message(f'{HOSTS}.{name}.{key}')}" for key in migration.ignored
+        ]
         with catch_config_error(errors):
             status = _read_status(name, entries | fields)
             if status == READY:
@@ -111,37 +115,40 @@ def read_hosts(path: Path) -> HostsFile:
                     f"{format_for_message(name)} has the unknown status {format_for_message(status)}, and is skipped"
                 )
         fields_by_host[name] = {key: field.value for key, field in fields.items()}
+
     raise_collected_errors(errors)
     if not hosts:
         raise ConfigError(
             f"{path}: no machine has the `status` {READY} and is enabled; change that for those you want to use"
         )
     migration = MigrationReport(str(path), mapped, tuple(dict.fromkeys(ignored)), tuple(advice))
-    return HostsFile(tuple(hosts), tuple(unread), fields_by_host, migration)
+    return HostsFile(tuple(hosts), tuple(ignored_entries), fields_by_host, migration)
 
 
-def _find_structure_errors(top: dict[str, ConfigEntry], listed: list[tuple[str, ConfigEntry]]) -> Iterator[str]:
-    """Unknown names, and values in the place of a mapping."""
-    fields = [(key, field) for _, entry in listed for key, field in (entry.below or {}).items()]
-    old_sections = top.keys() & {*RETIRED_SECTIONS, *GROUPS} - {HOSTS}
+def _find_structure_errors(sections: dict[str, ConfigEntry], machines: list[tuple[str, ConfigEntry]]) -> Iterator[str]:
+    """Yield an error for each unknown section or field, and for each value that stands in place of a mapping."""
+    fields = [(key, field) for _, entry in machines for key, field in (entry.below or {}).items()]
+    old_sections = sections.keys() & {*RETIRED_SECTIONS, *GROUPS} - {HOSTS}
     is_original_file = len(old_sections | (OLD_FIELDS & dict(fields).keys())) >= OLD_NAMES_MIN
-    for name, entry in top.items():
+    for name, entry in sections.items():
         if name in GROUPS or name in old_sections:
             continue
         if not is_original_file or is_typo(name, GROUPS):
             yield f"{entry.source}: unknown section {format_for_message(name)}; indent each machine under `hosts:`"
-    groups = [(name, entry) for name, entry in top.items() if name in GROUPS]
-    for name, entry in (*groups, *listed):
+
+    groups = [(name, entry) for name, entry in sections.items() if name in GROUPS]
+    for name, entry in (*groups, *machines):
         if entry.below is None and entry.value not in (None, ()):
             yield (
                 f"{entry.source}: {format_for_message(name)} has a value in place of fields; "
                 "write each machine as `NAME: {ssh_host: ADDRESS}`"
             )
-    effective = (*FIELDS, *OFF_SWITCHES)
+
+    effective_fields = (*FIELDS, *OFF_SWITCHES)
     for key, field in fields:
-        if key in {*effective, *OLD_FIELDS, *COMMENT_FIELDS}:
+        if key in {*effective_fields, *OLD_FIELDS, *COMMENT_FIELDS}:
             continue
-        if not is_original_file or is_typo(key, (*effective, "tailscale_ip")):
+        if not is_original_file or is_typo(key, (*effective_fields, "tailscale_ip")):
             yield f"{field.source}: unknown field {format_for_message(key)}; use {', '.join(FIELDS)} or enabled"
 
 
@@ -154,6 +161,7 @@ def _read_status(name: str, entries: dict[str, ConfigEntry]) -> str:
             if not isinstance(value, bool):
                 raise ConfigError(f"{entries[key].source}: {HOSTS}.{name}.{key}: use true or false")
             is_off |= value == off_value
+
     entry = entries.get("status")
     if entry is not None and entry.value is not None:
         if entry.value is False:  # `status: off`
@@ -170,11 +178,12 @@ def _read_status(name: str, entries: dict[str, ConfigEntry]) -> str:
 def _translate_old_fields(
     entries: dict[str, ConfigEntry], *, is_original: bool
 ) -> tuple[dict[str, ConfigEntry], MigrationReport]:
-    """The fields of one machine under our names, which take precedence over those of the original service."""
+    """Translate one machine's fields to our names, which take precedence over those of the original service."""
     entries = {key: entry for key, entry in entries.items() if entry.value is not None and key not in OFF_SWITCHES}
     fields = {key: entry for key, entry in entries.items() if key in FIELDS}
     mapped = {old: new for old, new in RENAMED.items() if old in entries and entries[old].value and new not in fields}
     fields |= {new: entries[old] for old, new in mapped.items()}
+
     host = fields.get("ssh_host")
     status = fields.get("status")
     if (host is None or not host.value) and "tailscale_ip" in mapped:
@@ -186,6 +195,7 @@ def _translate_old_fields(
     if is_original and status is not None and str(status.value).lower() == "active":
         fields["status"] = ConfigEntry(READY, status.source)
         mapped["status active"] = READY
+
     ignored = (key for key, entry in entries.items() if key not in fields | mapped and entry.value != "")
     return fields, MigrationReport(mapped=mapped, ignored=tuple(ignored))
 

@@ -1,8 +1,10 @@
 """Reads YAML files into entries with their line numbers; every mistake in a file is a ConfigError with its line.
 
-Plain data only: mappings, lists, strings, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
-and depth are limited. Numbers are decimal, unlike in YAML 1.1: `1e-3` is one, while `050`, `0x10` and `1:30` are
-strings, as is a date. A tab is accepted in place of a space, except in the indent of a block.
+Only plain data is read: mappings, lists, strings, numbers, true, false and null. Aliases, duplicate keys and tags of
+other types are refused, and an anchor has no effect. Size and depth are limited.
+
+Numbers are decimal, unlike in YAML 1.1: `1e-3` is one, while `050`, `0x10` and `1:30` are strings, as is a date. A tab
+is accepted in place of a space, except in the indent of a block.
 """
 
 import re
@@ -88,20 +90,20 @@ for _tag, _pattern in NUMBER_PATTERNS.items():
 
 
 def read_yaml(path: Path, name: str) -> dict[str, ConfigEntry]:
-    """The top-level entries of a file; ConfigError, which calls the file `name`, when it cannot be read."""
+    """Return a file's top-level entries. Raises ConfigError, which calls the file `name`, if it is unreadable."""
     text = read_settings_text(path, name, "a YAML file", FILE_BYTES_MAX)
     if text is None:
         raise ConfigError(f"{name}: this file does not exist; use the path of a YAML file")
-    top = parse_yaml(text, name)
-    if top is None or (top.below is None and top.value is None):
+    root = parse_yaml(text, name)
+    if root is None or (root.below is None and root.value is None):
         return {}
-    if top.below is None:
+    if root.below is None:
         raise ConfigError(f"{name} contains no settings; add sections such as `training:` with `steps: 1500` under it")
-    return top.below
+    return root.below
 
 
 def parse_yaml(text: str, name: str) -> ConfigEntry | None:
-    """Parse a string, None when it is empty; ConfigError when it is not YAML."""
+    """Parse YAML text, or return None if it is empty. Raises ConfigError if it is invalid."""
     loader = None
     try:
         loader = RestrictedYamlLoader(text)
@@ -111,7 +113,7 @@ def parse_yaml(text: str, name: str) -> ConfigEntry | None:
         mark = error.problem_mark or error.context_mark
         line = "" if mark is None else f":{mark.line + 1}"
         reason = " ".join(text for text in (error.context, error.problem) if text)
-        advice = next((f"; {advice}" for sign, advice in ADVICE.items() if sign in reason), "")
+        advice = next((f"; {advice}" for fragment, advice in ADVICE.items() if fragment in reason), "")
         raise ConfigError(f"{name}{line}: invalid YAML: {reason}{advice}") from None
     except yaml.YAMLError as error:
         raise ConfigError(f"{name}: invalid YAML: {' '.join(str(error).split())}") from None
@@ -148,8 +150,8 @@ class _YamlNodeConverter:
     def to_entry(self, node: yaml.Node) -> ConfigEntry:
         source = self._file_and_line(node)
         if isinstance(node, yaml.MappingNode):
-            below = self._read_mapping(node)
-            return ConfigEntry({key: entry.value for key, entry in below.items()}, source, below)
+            children = self._read_mapping(node)
+            return ConfigEntry({key: entry.value for key, entry in children.items()}, source, children)
         if isinstance(node, yaml.SequenceNode):
             self._reject_custom_tag(node, "seq")
             return ConfigEntry(tuple(self.to_entry(item).value for item in node.value), source)
@@ -158,19 +160,19 @@ class _YamlNodeConverter:
 
     def _read_mapping(self, node: yaml.MappingNode) -> dict[str, ConfigEntry]:
         self._reject_custom_tag(node, "map")
-        below: dict[str, ConfigEntry] = {}
+        children: dict[str, ConfigEntry] = {}
         for key_node, value_node in node.value:
             key = self._read_scalar(key_node) if isinstance(key_node, yaml.ScalarNode) else None
             source = self._file_and_line(key_node)
             if not isinstance(key, str):
                 raise ConfigError(f"{source}: invalid key; a key must be a name, such as `training`")
-            if key in below:
-                first = below[key].source
+            if key in children:
+                first = children[key].source
                 raise ConfigError(
                     f"{source}: {format_for_message(key)} appears twice, first in {first}; keep one of them"
                 )
-            below[key] = self.to_entry(value_node)
-        return below
+            children[key] = self.to_entry(value_node)
+        return children
 
     def _read_scalar(self, node: yaml.Node) -> bool | int | float | str | None:
         tag = node.tag.removeprefix("tag:yaml.org,2002:")
@@ -179,6 +181,7 @@ class _YamlNodeConverter:
         subject = f"{self._file_and_line(node)}: {format_for_message(node.value)}"
         if tag not in {"null", "bool", "int", "float"}:
             raise ConfigError(f"{subject} is not a plain value; remove its YAML tag (such as !!binary)")
+
         is_decimal = any(pattern.match(node.value) for pattern in NUMBER_PATTERNS.values())  # `!!int 010` is not
         if len(node.value) <= NUMBER_CHARS_MAX and (is_decimal or node.tag not in NUMBER_PATTERNS):
             try:

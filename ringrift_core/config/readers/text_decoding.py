@@ -41,7 +41,7 @@ def decode_text(content: bytes, name: str) -> str:
     for signature, kind in BINARY_SIGNATURES.items():
         if content.startswith(signature):
             raise ValueError(f"{name}: not a text file, but {kind}; keep it unchanged, and choose another file")
-    encoding = next((known for mark, known in ENCODING_BY_BOM.items() if content.startswith(mark)), "utf-8")
+    encoding = next((codec for mark, codec in ENCODING_BY_BOM.items() if content.startswith(mark)), "utf-8")
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
@@ -49,9 +49,10 @@ def decode_text(content: bytes, name: str) -> str:
         raise ValueError(f"{name}: {reason}; save the file as UTF-8") from None
     if "\0" in text:
         raise ValueError(f"{name}: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8")
+
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     if any(space in text for space in NO_BREAK_SPACES):
-        text = QUOTED_OR_BETWEEN.sub(lambda found: found[1] or " " * len(found[0]), text)
+        text = QUOTED_OR_BETWEEN.sub(lambda match: match[1] or " " * len(match[0]), text)
     return text
 
 
