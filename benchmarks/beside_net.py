@@ -32,9 +32,9 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 
 ANSWERS = 1 << 22  # logits that are drawn in advance
-SEATED = 1 << 16  # the same for chances of the seats
+SEATED = 1 << 16  # win chances that are drawn in advance
 OPENING_MAX = 60  # random first decisions at most, so that the games are at different stages
-SHIFT = 7919  # between two answers
+SHIFT = 7919  # offset between two consecutive evaluations
 Spent = dict[str, float]
 
 
@@ -50,7 +50,7 @@ class NullEvaluator:
         self._first = 0
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Answer some positions."""
+        """Encode and pack the positions, and return evaluations that were drawn in advance."""
         arrays = timed(self._spent, "encode", lambda: self._encoder.encode(positions))
         timed(self._spent, "pack", lambda: gpu_transfer.pack_arrays(arrays, pinned=False))
         self._first = (self._first + SHIFT) % (SEATED // 2)
@@ -63,13 +63,13 @@ class NullEvaluator:
 def timed(spent: Spent, name: str, work: Callable[[], Any]) -> Any:  # noqa: ANN401 - what the work returns
     """Do some work and add its CPU time."""
     started = process_time()
-    found = work()
+    result = work()
     spent[name] = spent.get(name, 0.0) + process_time() - started
-    return found
+    return result
 
 
 def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> Mapping[str, object]:
-    """Play for so many seconds of CPU time."""
+    """Run selfplay for `seconds` of CPU time, and return the microseconds per position, by part."""
     numba.set_num_threads(1)
     key = ConfigKey.parse(game)
     spent = Spent()
@@ -89,20 +89,26 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     started = process_time()
     while process_time() - started < seconds:
         next(playing)
-    each = 1e6 / (selfplay.search.counters.evaluated - judged)
-    parts = {name: round(each * cpu_s, 2) for name, cpu_s in spent.items()}
-    return {"game": game, "sims": sims, "slots": slots, "us": round(each * (process_time() - started), 2), **parts}
+    us_per_position_factor = 1e6 / (selfplay.search.counters.evaluated - judged)
+    parts = {name: round(us_per_position_factor * cpu_s, 2) for name, cpu_s in spent.items()}
+    return {
+        "game": game,
+        "sims": sims,
+        "slots": slots,
+        "us": round(us_per_position_factor * (process_time() - started), 2),
+        **parts,
+    }
 
 
-def run(checkout: Path, given: argparse.Namespace, game: str) -> Mapping[str, Any]:
+def run(checkout: Path, options: argparse.Namespace, game: str) -> Mapping[str, Any]:
     """Measure a checkout with its own copy of this script, in a process of its own."""
     line = [sys.executable, "-P", str(checkout / "benchmarks" / "beside_net.py"), "--games", game, "--runs", "1"]
     for name in ("sims", "slots", "seconds", "search"):
-        line += [f"--{name}", str(getattr(given, name))]
+        line += [f"--{name}", str(getattr(options, name))]
     environment = {**copy_environment(), "PYTHONPATH": str(checkout), "OMP_NUM_THREADS": "1"}
-    done = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
-    found: Mapping[str, Any] = json.loads(done.stdout)
-    return found
+    process = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
+    report: Mapping[str, Any] = json.loads(process.stdout)
+    return report
 
 
 def main() -> int:
@@ -115,13 +121,13 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=10.0, help="of CPU time for each measurement")
     parser.add_argument("--runs", type=int, default=5, help="of each version, with --other")
     parser.add_argument("--other", type=Path, help="a checkout of another version")
-    given = parser.parse_args()
-    for game in given.games.split(","):
-        if given.other is None:
-            print(json.dumps(measured(game, given.sims, given.slots, given.seconds, given.search)), flush=True)
+    options = parser.parse_args()
+    for game in options.games.split(","):
+        if options.other is None:
+            print(json.dumps(measured(game, options.sims, options.slots, options.seconds, options.search)), flush=True)
             continue
-        versions = Path(__file__).parents[1], given.other.resolve()
-        pairs = [[run(version, given, game) for version in versions] for _ in range(given.runs)]
+        versions = Path(__file__).parents[1], options.other.resolve()
+        pairs = [[run(version, options, game) for version in versions] for _ in range(options.runs)]
         ours, other = (median(pair[which]["us"] for pair in pairs) for which in (0, 1))
         share = median(pair[0]["us"] / pair[1]["us"] for pair in pairs)
         print(json.dumps({"game": game, "us": ours, "other_us": other, "share": round(share, 3)}), flush=True)

@@ -134,8 +134,8 @@ def main() -> None:
     """Print the figures of one disk."""
     with TemporaryDirectory(dir=sys.argv[1] if sys.argv[1:] else ".", prefix=".bench-") as name:
         results = [against_bound(Path(name), proposers) for proposers in PROPOSERS]
-        found = {"body_bytes": BODY_BYTES, "runs": RUNS, "results": results, "snapshots": with_snapshots(Path(name))}
-    print(json.dumps({**found, "cpu": cpu_name(), "cores": usable_cores()}, indent=1))
+        report = {"body_bytes": BODY_BYTES, "runs": RUNS, "results": results, "snapshots": with_snapshots(Path(name))}
+    print(json.dumps({**report, "cpu": cpu_name(), "cores": usable_cores()}, indent=1))
 
 
 if __name__ == "__main__":

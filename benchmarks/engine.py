@@ -37,10 +37,10 @@ def uncompiled(key: str) -> dict[str, Any]:
         f"print(json.dumps(report_to_dict(bench_engine(ConfigKey.parse({key!r}), games={UNCOMPILED_GAMES}, runs=1))))"
     )
     environment = {**os.environ, "NUMBA_DISABLE_JIT": "1"}
-    done = subprocess.run(  # noqa: S603 - our own interpreter and code
+    process = subprocess.run(  # noqa: S603 - our own interpreter and code
         [sys.executable, "-P", "-c", code], env=environment, capture_output=True, text=True, check=True
     )
-    report: dict[str, Any] = json.loads(done.stdout)
+    report: dict[str, Any] = json.loads(process.stdout)
     return report
 
 

@@ -21,7 +21,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import build_player
 
-SPRT_BLOCKS = 128  # between two decisions of the test
+SPRT_BLOCKS = 128  # blocks between two evaluations of the test
 
 
 class MeteredPlayer:
@@ -44,7 +44,7 @@ class MeteredPlayer:
 
 
 def expected_share(elo: float, players: int) -> float:
-    """The share of wins of a player that is so much stronger than each of the others."""
+    """Return the win rate of a player that is `elo` stronger than each of the others."""
     return 1 / (1 + (players - 1) * 10 ** (-elo / 400))
 
 

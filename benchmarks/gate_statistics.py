@@ -97,7 +97,7 @@ class PlainGsprt:
 
 
 class NormalGsprt(PlainGsprt):
-    """The same in the normal approximation, from the mean and the variance of the blocks seen."""
+    """The generalised test in the normal approximation, from the mean and the variance of the blocks seen."""
 
     __slots__ = ()
 
@@ -334,8 +334,8 @@ def percent(value: Report) -> str:
 
 def span(values: Iterable[float], digits: int = 1) -> str:
     """The least and the greatest value."""
-    found = list(values)
-    return f"{min(found):.{digits}f} .. {max(found):.{digits}f}"
+    numbers = list(values)
+    return f"{min(numbers):.{digits}f} .. {max(numbers):.{digits}f}"
 
 
 def rates(rows: Iterable[Report]) -> str:
@@ -362,12 +362,12 @@ def markdown(report: Report) -> Iterator[str]:
         cells = (
             opponent,
             model,
-            rates(it["passed"] for it in null),
-            rates(it["passed"] for it in alternative),
-            span((it["games_by_wald"] for it in null + alternative), 2),
-            span(100 * it["gauntlet_passed"]["rate"] for it in null),
-            span(100 * it["gauntlet_passed"]["rate"] for it in alternative),
-            ", ".join(f"{it['gauntlet_games']:.0f}" for it in null),
+            rates(result["passed"] for result in null),
+            rates(result["passed"] for result in alternative),
+            span((result["games_by_wald"] for result in null + alternative), 2),
+            span(100 * result["gauntlet_passed"]["rate"] for result in null),
+            span(100 * result["gauntlet_passed"]["rate"] for result in alternative),
+            ", ".join(f"{result['gauntlet_games']:.0f}" for result in null),
         )
         yield f"| {' | '.join(cells)} |"
     yield "\n| players | games of a block | uncapped | gauntlet | games per candidate |\n|---|---|---|---|---|"
@@ -394,11 +394,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--trials", type=int, default=20_000)
     parser.add_argument("--markdown", type=Path, help="also write the tables there")
-    asked = parser.parse_args()
+    options = parser.parse_args()
     rng = np.random.default_rng(SEED)
-    report = everything(asked.trials, rng)
-    if asked.markdown:
-        asked.markdown.write_text("\n".join(markdown(report)) + "\n")
+    report = everything(options.trials, rng)
+    if options.markdown:
+        options.markdown.write_text("\n".join(markdown(report)) + "\n")
     print(json.dumps(report, indent=1))
 
 

@@ -27,7 +27,7 @@ STARVED_PERIOD_S = 10.0
 
 
 class DeathRecords:
-    """When nodes took which member for dead."""
+    """Records when each node declared each member dead."""
 
     def __init__(self, world: GossipSim) -> None:
         self._world = world
@@ -50,7 +50,7 @@ def cluster(seed: int, nodes: int, profile: GossipProfile = LAN, loss: float = 0
 
 
 def kills(world: GossipSim, count: int) -> tuple[list[float], list[float]]:
-    """Let machines vanish one after the other; the time to the first verdict, and from there to the last."""
+    """Make machines vanish one by one. Return the times to the first verdict, and from there to the last."""
     first = []
     spread = []
     for _ in range(count):
@@ -69,11 +69,11 @@ def kills(world: GossipSim, count: int) -> tuple[list[float], list[float]]:
 
 
 def false_deaths(seed: int, nodes: int, days: float) -> dict[str, float]:
-    """Verdicts on nodes that run: on healthy ones by healthy ones, and all."""
+    """Count the running nodes that are declared dead, separately for healthy and for starved ones."""
     world = cluster(seed, nodes, loss=0.05)
     verdicts = DeathRecords(world)
     starved = world.rng.sample(world.alive(), int(nodes * STARVED_SHARE))
-    names = {it.name for it in starved}
+    names = {member.name for member in starved}
     until = world.now + days * DAY_S / nodes
     while world.now < until:
         for node in starved:
@@ -84,12 +84,12 @@ def false_deaths(seed: int, nodes: int, days: float) -> dict[str, float]:
 
 
 def idle_bytes_per_s(nodes: int) -> float:
-    """Mean over the nodes."""
+    """Return the mean traffic of an idle node in a cluster of this size."""
     world = cluster(1, nodes)
     world.run(60)
-    before = sum(it.bytes for it in world.alive())
+    before = sum(node.bytes for node in world.alive())
     world.run(IDLE_S)
-    return (sum(it.bytes for it in world.alive()) - before) / nodes / IDLE_S
+    return (sum(node.bytes for node in world.alive()) - before) / nodes / IDLE_S
 
 
 def figures(first: list[float], spread: list[float]) -> dict[str, float]:
@@ -105,7 +105,9 @@ def figures(first: list[float], spread: list[float]) -> dict[str, float]:
 def many_kills(seeds: int, nodes: int, profile: GossipProfile) -> dict[str, float]:
     """Ten kills in each of several clusters."""
     pairs = [kills(cluster(seed, nodes, profile), 10) for seed in range(seeds)]
-    return figures([it for first, _ in pairs for it in first], [it for _, spread in pairs for it in spread])
+    return figures(
+        [time_s for first, _ in pairs for time_s in first], [time_s for _, spread in pairs for time_s in spread]
+    )
 
 
 def main() -> None:
@@ -116,14 +118,14 @@ def main() -> None:
     parser.add_argument("--large", type=int, default=1000, help="nodes of the large cluster")
     options = parser.parse_args()
     began = perf_counter()
-    found = {
+    report = {
         "lan_100": many_kills(options.seeds, 100, LAN),
         "internet_100": many_kills(options.seeds, 100, INTERNET),
         f"lan_{options.large}": figures(*kills(cluster(1, options.large), 5)),
         "false_deaths": false_deaths(1, 100, options.days) | {"node_days": options.days},
         "idle_bytes_per_s": {str(nodes): round(idle_bytes_per_s(nodes)) for nodes in (10, 100)},
     }
-    json.dump(found | {"wall_s": round(perf_counter() - began)}, sys.stdout, indent=2)
+    json.dump(report | {"wall_s": round(perf_counter() - began)}, sys.stdout, indent=2)
     print()
 
 

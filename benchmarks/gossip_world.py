@@ -42,9 +42,9 @@ from p2p.gossip.member_table import MemberState, MemberTable
 from p2p.gossip.protocol import GossipProtocol, RecordSignerVerifier
 from p2p.gossip.timing_profile import LAN, GossipProfile
 
-DIAL_LIMIT_S = 3.0  # a driver gives up
+DIAL_LIMIT_S = 3.0  # time after which a driver gives up dialing
 BREAK_S = 20.0  # without progress a connection breaks (TCP_USER_TIMEOUT)
-WINDOW_S = 0.3  # so long one direction works on when the other one does not: then no acknowledgement is left to send on
+WINDOW_S = 0.3  # how long one direction keeps working without acknowledgements from the other
 RESEND_S = 0.2  # TCP's shortest time before it repeats a packet
 RETRY_MAX_S = 5.0
 ACK_DELAY_S = 0.04  # an answer within this time carries the acknowledgement
@@ -63,7 +63,8 @@ class SimConnection:
 
     ends: tuple["SimNode", "SimNode"]
     up: bool = True
-    free_at: dict[str, float] = field(default_factory=dict)  # by sender: nothing overtakes
+    # the latest arrival time by sender, which keeps frames in order
+    free_at: dict[str, float] = field(default_factory=dict)
     stuck_since: float | None = None
     waiting: list[tuple["SimNode", "SimNode", bytes]] = field(default_factory=list)
     owed_at: dict[str, float] = field(default_factory=dict)  # by receiver: when a frame came that it must acknowledge
@@ -84,7 +85,7 @@ class SimNode:
         self.disturbed_at = -inf  # when it was last cut off, standing still or starting
         self.memory: MemberTable | None = None  # what its disk holds
         self.links: dict[str, list[SimConnection]] = {}
-        self.bytes = 0  # that went in and out
+        self.bytes = 0  # total sent and received
         self._backlog: list[GossipEvent] = []
         self._tick_at = inf
 
@@ -108,7 +109,7 @@ class SimNode:
         return signature(self.name, content)
 
     def remembered(self) -> MemberTable:
-        """What its disk holds for the next start."""
+        """Return the member table that the node would read from its disk at the next start."""
         assert self.core is not None
         known = MemberTable()
         for member in self.core.members.values():
@@ -117,7 +118,7 @@ class SimNode:
         return known
 
     def end(self, *, vanished: bool = False) -> None:
-        """The process is killed; `vanished`: its machine goes too."""
+        """Kill the process. With `vanished`, the machine disappears too, so its connections are not closed."""
         self.core = None
         self.vanished = vanished
         self._backlog = []
@@ -128,7 +129,7 @@ class SimNode:
         self.links = {}
 
     def stand_still(self, seconds: float) -> None:
-        """Do nothing for a while: SIGSTOP, sleep, or a machine that has better to do."""
+        """Freeze the process for a while, as SIGSTOP, sleep or an overloaded machine would."""
         self.still_until = self.disturbed_at = self.world.now + seconds
         self.world.after(seconds, self._go_on, self.life)
 
@@ -144,7 +145,7 @@ class SimNode:
             self._tick_later()
 
     def handle(self, event: GossipEvent) -> None:
-        """Something happens to the process."""
+        """Pass an event to the protocol and carry out its effects, or queue it while the process is frozen."""
         if self.core is None:
             return
         if self.world.now < self.still_until:
@@ -182,7 +183,7 @@ class SimNode:
             self._tick_later()
 
     def describe(self, about: NodeMetadata) -> None:
-        """Change what it says of itself."""
+        """Change the node's own metadata."""
         self.about = about
         self.handle(OwnMetadataChanged(about))
 
@@ -232,7 +233,7 @@ class GossipSim:
         heapq.heappush(self._queue, (self.now + delay_s, self._count, action, arguments))
 
     def run(self, seconds: float, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass, until something holds where that is given; whether it did."""
+        """Advance time by `seconds`, or until the condition `until` holds. Return whether it held."""
         end = self.now + seconds
         while self._queue and self._queue[0][0] <= end:
             self.now, _, action, arguments = heapq.heappop(self._queue)
@@ -265,7 +266,7 @@ class GossipSim:
         return any(sender in from_ and receiver in to for from_, to in self.cuts)
 
     def _delay(self) -> float:
-        """Of one frame; lost packets are repeated, ever less often."""
+        """Draw the delay of one frame. Lost packets are resent with exponential backoff."""
         delay_s = self.rng.uniform(*self.delay_s)
         pause_s = RESEND_S
         while self.loss and self.rng.random() < self.loss:
@@ -314,19 +315,18 @@ class GossipSim:
             node.handle(PeerConnected(peer.name))
 
     def close(self, connection: SimConnection, closer: SimNode) -> None:
-        """One end closes; the other one hears of it, if anything gets there."""
+        """Close a connection from one end. The other end learns of it later if the path is blocked."""
         if connection.up:
             connection.up = False
             (other,) = (node for node in connection.ends if node is not closer)
-            sent_s = max(
-                self._delay(), connection.free_at.get(closer.name, 0.0) - self.now
-            )  # it follows the last frame
+            # The close arrives after the last frame.
+            sent_s = max(self._delay(), connection.free_at.get(closer.name, 0.0) - self.now)
             lost_s = BREAK_S if self.blocked(closer.name, other.name) else 0.0
             self.after(sent_s + lost_s, self._lost, connection, other)
 
     def _lost(self, connection: SimConnection, node: SimNode) -> None:
         """One end learns that its connection is gone."""
-        (peer,) = (it.name for it in connection.ends if it is not node)
+        (peer,) = (end.name for end in connection.ends if end is not node)
         connections = node.links.get(peer, [])
         if connection in connections:
             connections.remove(connection)
@@ -342,7 +342,7 @@ class GossipSim:
                 self.after(self._delay(), self._lost, connection, node)
 
     def strand(self, connection: SimConnection, knows: SimNode | None = None) -> None:
-        """Nothing gets through any more: NAT has forgotten the connection, or an end that `knows` it has moved."""
+        """Break a connection silently, as after a NAT timeout. Only the end `knows` learns of it at once."""
         if connection.up:
             connection.up = False
             for node in connection.ends:

@@ -69,11 +69,12 @@ def levels(games: int = 1000) -> Iterator[dict[str, Any]]:
     for name, board in itertools.product(("random", "greedy", "beginner", "casual", EXPERT), SMALL):
         key = ConfigKey.parse(f"{board}_2p")
         players = [
-            build_player(it, key, np.random.default_rng(SEED + seat)) for seat, it in enumerate((name, "heuristic"))
+            build_player(player, key, np.random.default_rng(SEED + seat))
+            for seat, player in enumerate((name, "heuristic"))
         ]
         result = play_match(key, players, random_openings(key, games // 2, SEED))
-        share, low, high = (round(1200 + win_rate_to_elo(it)) for it in result.share(0))
-        yield {"config": result.key, "player": name, "elo": share, "low": low, "high": high}
+        elo, low, high = (round(1200 + win_rate_to_elo(rate)) for rate in result.share(0))
+        yield {"config": result.key, "player": name, "elo": elo, "low": low, "high": high}
 
 
 def speed(key: str, games: int) -> dict[str, Any]:
@@ -103,9 +104,8 @@ def speed(key: str, games: int) -> dict[str, Any]:
 def main() -> None:
     """Measure and print."""
     numba.set_num_threads(1)
-    score_positions(
-        HEURISTIC_V1, to_evaluator_input(GameBatch.start("hex8_2p", 1), np.arange(1))
-    )  # compile before the clock runs
+    # Compile before the clock runs.
+    score_positions(HEURISTIC_V1, to_evaluator_input(GameBatch.start("hex8_2p", 1), np.arange(1)))
     matches = [
         strength(board, name, players, games if board in SMALL else GAMES_LARGE)
         for board in (*SMALL, *LARGE)

@@ -53,8 +53,8 @@ SIMS = 64
 LOOK_S = 5.0
 HEURISTIC = f"heuristic:{SIMS}:search=1"
 FIRST = "first champion"
-WRITING = Lock()  # of a file with matches, since several are played at once
-REIGNS = 3  # so much younger champions are compared with older ones
+WRITING = Lock()  # guards the file of matches, since several are played at once
+REIGNS = 3  # each champion is compared with the one this many promotions earlier
 SEED = 7  # of openings and players, the same in all matches
 
 
@@ -81,9 +81,9 @@ class LearningRun:
 
     @property
     def start(self) -> dict[str, object]:
-        """With what it was started: game, seed and settings."""
-        found: dict[str, object] = json.loads((self.folder / "run.json").read_text())
-        return found
+        """The game, seed and settings with which the run was started."""
+        start: dict[str, object] = json.loads((self.folder / "run.json").read_text())
+        return start
 
     @property
     def settings(self) -> dict[str, str]:
@@ -123,17 +123,17 @@ def moments_of_curve(run: LearningRun, core_minutes: float, every: float) -> lis
 
 def net_at(moments: Sequence[NetTimelineEntry], core_minutes: float) -> str | None:
     """The net that was current after so many core-minutes."""
-    earlier = [it for it in moments if it.core_minutes <= core_minutes]
+    earlier = [moment for moment in moments if moment.core_minutes <= core_minutes]
     return earlier[-1].current if earlier else None
 
 
 def champions(moments: Sequence[NetTimelineEntry]) -> Iterator[NetTimelineEntry]:
     """The moments at which another net became champion."""
     champion = None
-    for it in moments:
-        if it.champion != champion:
-            champion = it.champion
-            yield it
+    for moment in moments:
+        if moment.champion != champion:
+            champion = moment.champion
+            yield moment
 
 
 # ---- learning ----
@@ -149,7 +149,7 @@ def used_s(process: psutil.Process) -> float:
 
 
 def learn(run: LearningRun, core_minutes: float, positions: float) -> None:
-    """Let the loop of a run work until it has used so much CPU time in all, or its nets have judged so much."""
+    """Run the loop until the run has used `core_minutes` in total, or its nets have evaluated `positions`."""
     start = run.start
     before = run.spent
     if before >= core_minutes or run.judged() >= positions:
@@ -191,13 +191,11 @@ def fork_run(source: LearningRun, folder: Path, settings: Sequence[str]) -> None
 def note(run: LearningRun, spent: float) -> None:
     """Write down how much a run has used, and its nets if they have changed."""
     (run.folder / "spent").write_text(f"{spent:.3f}")
-    with suppress(NodeNotRunningError, RequestError, RingriftError):  # it begins
+    with suppress(NodeNotRunningError, RequestError, RingriftError):  # the node is still starting
         game = json.loads(fetch_blocking(run.data, "GET", "/status"))["games"][0]
         champion = game["champion"] and game["champion"]["sha256"]
-        now, latest = (
-            NetTimelineEntry(round(spent, 2), game["current"], champion, game["games"]),
-            next(reversed(run.moments), None),
-        )
+        now = NetTimelineEntry(round(spent, 2), game["current"], champion, game["games"])
+        latest = next(reversed(run.moments), None)
         if latest is None or (latest.current, latest.champion) != (now.current, now.champion):
             with (run.folder / "moments.jsonl").open("a") as file:
                 file.write(json.dumps(asdict(now)) + "\n")
@@ -210,21 +208,21 @@ def played(run: LearningRun, one: str, other: str, games: int) -> dict[str, floa
     """The share of games that one player wins against another, with 95 % bounds; played once per run."""
     path = run.folder / "matches.json"
     name = f"{one} {other} {games}"
-    known = json.loads(path.read_text()) if path.exists() else {}
-    if name not in known:
+    matches = json.loads(path.read_text()) if path.exists() else {}
+    if name not in matches:
         game = str(run.start["game"])
         words = ["match", f"{one},{other}", "--game", game, "--games", str(games), "--seed", str(SEED)]
         environment = {**os.environ, "OMP_NUM_THREADS": "1"}
-        done = subprocess.run(  # noqa: S603 - our own
+        process = subprocess.run(  # noqa: S603 - our own
             [RINGRIFT, *words, "--json"], stdout=subprocess.PIPE, text=True, check=True, env=environment
         )
-        player = json.loads(done.stdout)["players"][0]
+        player = json.loads(process.stdout)["players"][0]
         with WRITING:
-            known = json.loads(path.read_text()) if path.exists() else {}
-            known[name] = {key: player[key] for key in ("share", "low", "high")}
-            path.write_text(json.dumps(known, indent=1))
-    found: dict[str, float] = known[name]
-    return found
+            matches = json.loads(path.read_text()) if path.exists() else {}
+            matches[name] = {key: player[key] for key in ("share", "low", "high")}
+            path.write_text(json.dumps(matches, indent=1))
+    result: dict[str, float] = matches[name]
+    return result
 
 
 def opponents(run: LearningRun, anchors: Sequence[Path], core_minutes: float) -> Iterator[tuple[str, str]]:
@@ -259,7 +257,7 @@ def reigns(run: LearningRun, games: int) -> list[dict[str, object]]:
     nets = list(champions(run.moments))
 
     def row(older: NetTimelineEntry, younger: NetTimelineEntry) -> dict[str, object]:
-        one, other = (f"{run.net(it.champion or '')}:{SIMS}" for it in (younger, older))
+        one, other = (f"{run.net(moment.champion or '')}:{SIMS}" for moment in (younger, older))
         shares = {f"the champion of minute {older.core_minutes:g}": played(run, one, other, games)}
         judged = run.judged(younger.champion)
         return {"core_minutes": younger.core_minutes, "net": younger.champion, "judged": judged, "shares": shares}
@@ -272,12 +270,12 @@ def compared(one: LearningRun, other: LearningRun, marks: Sequence[float], games
     """How the nets of a run do against those of another run that are as old in core-minutes."""
     rows: list[dict[str, object]] = []
     for mark in marks:
-        mine = net_at(one.moments, mark)
-        theirs = net_at(other.moments, mark)
-        if mine is not None and theirs is not None:
-            share = played(one, f"{one.net(mine)}:{SIMS}", f"{other.net(theirs)}:{SIMS}", games)
+        net = net_at(one.moments, mark)
+        other_net = net_at(other.moments, mark)
+        if net is not None and other_net is not None:
+            share = played(one, f"{one.net(net)}:{SIMS}", f"{other.net(other_net)}:{SIMS}", games)
             shares = {other.folder.name: share}
-            rows.append({"core_minutes": mark, "net": mine, "judged": one.judged(mine), "shares": shares})
+            rows.append({"core_minutes": mark, "net": net, "judged": one.judged(net), "shares": shares})
     return rows
 
 
@@ -287,7 +285,8 @@ def table(rows: Sequence[dict[str, object]]) -> Iterator[str]:
         shares = row["shares"]
         assert isinstance(shares, dict)
         text = ", ".join(
-            f"{it['share']:.0%} ({it['low']:.0%} .. {it['high']:.0%}) against {name}" for name, it in shares.items()
+            f"{result['share']:.0%} ({result['low']:.0%} .. {result['high']:.0%}) against {name}"
+            for name, result in shares.items()
         )
         yield f"{row['core_minutes']:6g} core-minutes, {row['judged']:,} positions: {text}"
 
@@ -314,6 +313,7 @@ def main() -> None:
     options = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit("interrupted; the same command goes on"))
+
     run = LearningRun(options.folder)
     if options.against is not None:
         marks = moments_of_curve(run, options.core_minutes, options.every)
@@ -327,23 +327,26 @@ def main() -> None:
         if options.begin is not None:
             start["begin"] = str(options.begin.absolute())
         (run.folder / "run.json").write_text(json.dumps(start))
+
     learn(run, options.core_minutes, options.positions)
     marks = moments_of_curve(run, options.core_minutes, options.every)
     anchors = options.anchor
     with ThreadPoolExecutor(os.cpu_count()) as pool:  # each mark is a list of matches of one thread
         rows = [
-            row for found in pool.map(lambda mark: curve(run, [mark], anchors, options.games), marks) for row in found
+            row for points in pool.map(lambda mark: curve(run, [mark], anchors, options.games), marks) for row in points
         ]
     elders = reigns(run, options.games)
-    form = {
+
+    report = {
         **run.start,
         "cpu": cpu_name(),
         "core_minutes": run.spent,
-        "champions": [asdict(it) for it in champions(run.moments)],
+        "champions": [asdict(moment) for moment in champions(run.moments)],
         "games_per_match": options.games,
     }
-    (run.folder / "curve.json").write_text(json.dumps({**form, "curve": rows, "reigns": elders}, indent=1) + "\n")
-    print(f"champions after {', '.join(f'{it.core_minutes:g}' for it in champions(run.moments)) or 'no'} core-minutes")
+    (run.folder / "curve.json").write_text(json.dumps({**report, "curve": rows, "reigns": elders}, indent=1) + "\n")
+    promotion_times = ", ".join(f"{moment.core_minutes:g}" for moment in champions(run.moments))
+    print(f"champions after {promotion_times or 'no'} core-minutes")
     print("\n".join(table([*rows, *elders])))
 
 

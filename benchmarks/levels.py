@@ -34,14 +34,14 @@ def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple
     won = played = 0
     for number, table in enumerate(tables):
         openings, _ = choose_openings(key, -(-games // len(tables)), len(tables) * seed + number)
-        result = play_match(key, [players[it] for it in table], openings)
+        result = play_match(key, [players[index] for index in table], openings)
         won += sum(wins for wins, player in zip(result.wins, table, strict=True) if player == 0)
         played += len(result.games)
     return won, played
 
 
 def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
-    """Print the steps of a game; whether all are as they should be."""
+    """Print each level's win rate against the one below, and return whether all are within STEP."""
     levels = [f"{LEVEL_PREFIX}{name}" for name in LEVEL_NAMES]
     is_even = True
     for (lower, upper), count in zip(pairwise([*levels, EXPERT_V1]), games, strict=True):
@@ -61,9 +61,9 @@ def main() -> None:
     parser.add_argument("keys", nargs="*", metavar="GAME", default=list(LEVELS))
     parser.add_argument("--games", default="400,400,400,400", help="of each step, the lowest first; 0: none")
     parser.add_argument("--seed", type=int, default=1)
-    asked = parser.parse_args()
-    games = [int(it) for it in asked.games.split(",")]
-    results = [measure(ConfigKey.parse(it), games, asked.seed) for it in asked.keys]
+    options = parser.parse_args()
+    games = [int(count) for count in options.games.split(",")]
+    results = [measure(ConfigKey.parse(name), games, options.seed) for name in options.keys]
     sys.exit(0 if all(results) else 1)
 
 

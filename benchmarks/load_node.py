@@ -39,14 +39,14 @@ async def write(node: LocalNode) -> None:
     claim = TakeRole(role=ROLE, node=node.name, session=node.session, lease_s=1.0)
     while True:
         await asyncio.sleep(PAUSE_S)
-        if node.is_leader and any(it.champion for it in node.consensus.state.learners.values()):
+        if node.is_leader and any(learner.champion for learner in node.consensus.state.learners.values()):
             began = monotonic()
             await node.proposer(ROLE).propose(claim)
             tell("written", ms=1000 * (monotonic() - began))
 
 
 def listen() -> None:
-    """Make every LocalNode of this process tell these things."""
+    """Patch LocalNode so that each node in this process reports its selfplay progress and write latencies."""
     begin: Any = LocalNode.__init__
     tasks = set[asyncio.Task[None]]()  # the loop itself keeps no reference
 

@@ -64,19 +64,19 @@ def write(job: Job, report: JobMessage) -> None:
         os.write(1, line)
 
 
-async def loop(asked: argparse.Namespace) -> None:
+async def loop(options: argparse.Namespace) -> None:
     """Run a node with the net of its registry as champion, until standard input ends."""
     overrides = {
-        "node.data_dir": str(asked.loop), "node.cores": asked.processes, "games": (asked.game,),
-        "selfplay.sims": asked.sims, "training.trigger_threshold_games": NEVER,
+        "node.data_dir": str(options.loop), "node.cores": options.processes, "games": (options.game,),
+        "selfplay.sims": options.sims, "training.trigger_threshold_games": NEVER,
     }  # fmt: skip
     settings = load_settings(overrides=overrides).settings
-    folder = NodeFolder(asked.loop)
-    (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
+    folder = NodeFolder(options.loop)
+    (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(options.game))
     net = version.sha256
     bodies: Sequence[CommandPayload] = (
-        AddNet(game=asked.game, **to_admitted_net(version).model_dump(exclude={"rules_digest"})),
-        Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
+        AddNet(game=options.game, **to_admitted_net(version).model_dump(exclude={"rules_digest"})),
+        Promote(game=options.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
     async with run_embedded_node(settings) as pipeline:
         pipeline.node.report_listeners.append(write)
@@ -90,40 +90,40 @@ async def loop(asked: argparse.Namespace) -> None:
 # ---- both sides ----
 
 
-def bare_command(folder: NodeFolder, asked: argparse.Namespace, net: str, number: int) -> list[str]:
+def bare_command(folder: NodeFolder, options: argparse.Namespace, net: str, number: int) -> list[str]:
     """The command of a selfplay job with the settings of the node's jobs."""
     spec = folder.root / f"bare-{number}.json"
     form = {
-        "kind": "selfplay", "game": asked.game, "model": str(folder.net(net)), "out": str(folder.root / "bare"),
-        "seed": number, "games": 0, "sims": asked.sims, "opening_max": 6, "drawn_decisions": 20,
+        "kind": "selfplay", "game": options.game, "model": str(folder.net(net)), "out": str(folder.root / "bare"),
+        "seed": number, "games": 0, "sims": options.sims, "opening_max": 6, "drawn_decisions": 20,
     }  # fmt: skip
     spec.write_text(json.dumps(form))
     return [sys.executable, "-P", "-m", "ringrift_core.jobs", str(spec)]
 
 
-def loop_command(folder: NodeFolder, asked: argparse.Namespace) -> list[str]:
+def loop_command(folder: NodeFolder, options: argparse.Namespace) -> list[str]:
     """The command of a node in a folder whose registry has the net."""
-    words = [sys.executable, "-m", "benchmarks.loop_selfplay", LOOP, str(folder.root), "--game", asked.game]
-    return [*words, "--sims", str(asked.sims), "--processes", str(asked.processes)]
+    words = [sys.executable, "-m", "benchmarks.loop_selfplay", LOOP, str(folder.root), "--game", options.game]
+    return [*words, "--sims", str(options.sims), "--processes", str(options.processes)]
 
 
-def measure(asked: argparse.Namespace, folder: NodeFolder, on_turn: Callable[[str], None]) -> dict[str, Rates]:
+def measure(options: argparse.Namespace, folder: NodeFolder, on_turn: Callable[[str], None]) -> dict[str, Rates]:
     """Measure both sides in turns; return their median rates."""
-    net = register_random_net(folder, asked.game)
-    bare = [bare_command(folder, asked, net, number) for number in range(asked.processes)]
-    sides = Side([start(loop_command(folder, asked))]), Side([start(command) for command in bare])
+    net = register_random_net(folder, options.game)
+    bare = [bare_command(folder, options, net, number) for number in range(options.processes)]
+    sides = Side([start(loop_command(folder, options))]), Side([start(command) for command in bare])
     try:
-        await_ready(sides, asked.processes)
-        return in_turns(("loop", sides[0]), ("bare", sides[1]), asked.turns, asked.seconds, on_turn)
+        await_ready(sides, options.processes)
+        return in_turns(("loop", sides[0]), ("bare", sides[1]), options.turns, options.seconds, on_turn)
     finally:
         kill_all(sides)
 
 
-def answer(asked: argparse.Namespace, found: dict[str, Rates], one: str, of: str) -> str:
+def answer(options: argparse.Namespace, rates: dict[str, Rates], one: str, of: str) -> str:
     """The report as JSON, with the ratio of the rates of side `one` to those of side `of`."""
-    ratio = {name: round(found[one][name] / found[of][name], 3) for name in RATIOS}
-    asked_for = {name: getattr(asked, name) for name in ASKED}
-    return json.dumps({**asked_for, **found, f"{one}_of_{of}": ratio, "cpu": cpu_name()}, indent=1)
+    ratio = {name: round(rates[one][name] / rates[of][name], 3) for name in RATIOS}
+    settings = {name: getattr(options, name) for name in ASKED}
+    return json.dumps({**settings, **rates, f"{one}_of_{of}": ratio, "cpu": cpu_name()}, indent=1)
 
 
 def shown(text: str) -> None:
@@ -133,12 +133,12 @@ def shown(text: str) -> None:
 
 def main() -> None:
     """Measure and print, or run the node's side if started for that."""
-    asked = arguments(__doc__ or "")
-    if asked.loop is not None:
-        asyncio.run(loop(asked))
+    options = arguments(__doc__ or "")
+    if options.loop is not None:
+        asyncio.run(loop(options))
         return
     with tempfile.TemporaryDirectory() as name:
-        print(answer(asked, measure(asked, NodeFolder(Path(name)), shown), "loop", "bare"))
+        print(answer(options, measure(options, NodeFolder(Path(name)), shown), "loop", "bare"))
 
 
 if __name__ == "__main__":

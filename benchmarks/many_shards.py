@@ -73,7 +73,7 @@ class ShardMaker:
         ]
 
     def write(self, number: int, made_at: datetime, merged: int = 1) -> ShardManifest:
-        """Write shard `number`; with `merged` it replaces so many others, which are not there."""
+        """Write shard `number`. If `merged` is above 1, its manifest lists that many made-up source shards."""
         games = [self._games[number % len(self._games)], *[self._games[0]] * (merged - 1)]
         columns = ShardColumns.concatenate(games)
         columns = replace(columns, seeds=np.arange(merged, dtype=np.uint64) + np.uint64(number * merged))
@@ -105,7 +105,7 @@ def merged(folder: Path) -> float:
 
 
 def seconds_until(node: NodeProcess, holds: Callable[[int], bool], most_s: float) -> float | None:
-    """Seconds until the number of games that the node has counted is as it should be; None after `most_s`."""
+    """Return the seconds until the node's count of games satisfies `holds`, or None after `most_s`."""
     began = monotonic()
     while monotonic() - began < most_s:
         with suppress(OSError, RulesError):
@@ -135,14 +135,14 @@ def main() -> None:
     make_folder(shards)
     maker = ShardMaker(shards)
     now = datetime.now(UTC)
-    there = sum(path.suffix == MANIFEST_SUFFIX for path in shards.iterdir())
-    for number in range(there, options.shards):
+    existing_shards = sum(path.suffix == MANIFEST_SUFFIX for path in shards.iterdir())
+    for number in range(existing_shards, options.shards):
         maker.write(number, now - MONTH * (1 - number / options.shards))
-    found: dict[str, object] = {"shards": options.shards}
+    report: dict[str, object] = {"shards": options.shards}
     for name in ("first start", "next start", "just merged", "merged"):
         if name == "just merged":
-            found["merged_in_s"] = merged(shards)
-            found["merged_shards"] = len(list_shard_paths(shards))
+            report["merged_in_s"] = merged(shards)
+            report["merged_shards"] = len(list_shard_paths(shards))
         began = monotonic()
         with running_node(options.folder, SETTINGS) as node:
             answers_s = round(monotonic() - began, 1)
@@ -152,8 +152,8 @@ def main() -> None:
             maker.write(10**9 + int(monotonic() * 1000), datetime.now(UTC))
             options.shards += 1
             new_s = seconds_until(node, lambda games: games >= options.shards, COUNTED_S)
-            found[name] = {"answers_s": answers_s, "counted_s": counted_s, **costs, "new_shard_counts_s": new_s}
-    json.dump(found, sys.stdout, indent=2)
+            report[name] = {"answers_s": answers_s, "counted_s": counted_s, **costs, "new_shard_counts_s": new_s}
+    json.dump(report, sys.stdout, indent=2)
 
 
 if __name__ == "__main__":

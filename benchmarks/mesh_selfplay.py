@@ -31,26 +31,26 @@ PORT = 18_770  # of the first node
 WARM_S = 12.0  # the nodes need it after each stop to elect a leader, exchange heartbeats and find their jobs again
 
 
-def plans(asked: argparse.Namespace, folder: Path) -> tuple[NodeLaunchPlan, ...]:
+def plans(options: argparse.Namespace, folder: Path) -> tuple[NodeLaunchPlan, ...]:
     """Plan the nodes, with the cores divided among them as `up` does."""
     node = load_settings(overrides={"node.data_dir": str(folder), "node.port": PORT}).settings.node
-    found = plan_nodes(node, NODES, asked.processes, many_hosts=sys.platform == "linux")
-    require_free_ports(found)
+    node_plans = plan_nodes(node, NODES, options.processes, many_hosts=sys.platform == "linux")
+    require_free_ports(node_plans)
     make_folder(folder)
-    ensure_cluster_token(found[0].token_file)
-    return found
+    ensure_cluster_token(node_plans[0].token_file)
+    return node_plans
 
 
-def node_command(plan: NodeLaunchPlan, asked: argparse.Namespace) -> list[str]:
+def node_command(plan: NodeLaunchPlan, options: argparse.Namespace) -> list[str]:
     """The command of a node that writes the progress of its jobs to standard output."""
-    settings = {"selfplay.sims": str(asked.sims), "training.trigger_threshold_games": str(NEVER)}
-    words = build_node_arguments(plan, SharedNodeOptions(games=(asked.game,), assignments=settings))
+    settings = {"selfplay.sims": str(options.sims), "training.trigger_threshold_games": str(NEVER)}
+    words = build_node_arguments(plan, SharedNodeOptions(games=(options.game,), assignments=settings))
     return [sys.executable, "-m", "benchmarks.selfplay_node", *words]
 
 
-def force(nodes: Side, plan: NodeLaunchPlan, asked: argparse.Namespace, net: Path) -> None:
+def force(nodes: Side, plan: NodeLaunchPlan, options: argparse.Namespace, net: Path) -> None:
     """Make a net the champion once the nodes have a leader; RulesError if they refuse it or take too long."""
-    board, _, players = asked.game.rpartition("_")
+    board, _, players = options.game.rpartition("_")
     request = {
         "model_path": str(net), "force": True, "reason": "benchmark",
         "board_type": board, "num_players": int(players[0]),
@@ -75,32 +75,32 @@ def connection_to(plan: NodeLaunchPlan) -> http.client.HTTPConnection:
     return http.client.HTTPConnection(plan.host, plan.port, timeout=READY_S)
 
 
-def measure(asked: argparse.Namespace, folder: Path, on_turn: Callable[[str], None]) -> dict[str, Rates]:
+def measure(options: argparse.Namespace, folder: Path, on_turn: Callable[[str], None]) -> dict[str, Rates]:
     """Measure both sides in turns; return their median rates."""
-    nodes = plans(asked, folder / "mesh")
+    nodes = plans(options, folder / "mesh")
     loop = NodeFolder(folder / "loop")
     first = NodeFolder(nodes[0].folder)
-    for it in (loop, first):
-        make_folder(it.root)
-    register_random_net(loop, asked.game)
-    net = first.net(register_random_net(first, asked.game))
+    for node_folder in (loop, first):
+        make_folder(node_folder.root)
+    register_random_net(loop, options.game)
+    net = first.net(register_random_net(first, options.game))
     sides: list[Side] = []
     try:
-        sides.append(Side([start(node_command(plan, asked)) for plan in nodes], WARM_S))
-        force(sides[0], nodes[0], asked, net)
-        await_ready(sides, asked.processes)
-        sides.append(Side([start(loop_command(loop, asked))]))
-        await_ready(sides, asked.processes)
-        return in_turns(("mesh", sides[0]), ("loop", sides[1]), asked.turns, asked.seconds, on_turn)
+        sides.append(Side([start(node_command(plan, options)) for plan in nodes], WARM_S))
+        force(sides[0], nodes[0], options, net)
+        await_ready(sides, options.processes)
+        sides.append(Side([start(loop_command(loop, options))]))
+        await_ready(sides, options.processes)
+        return in_turns(("mesh", sides[0]), ("loop", sides[1]), options.turns, options.seconds, on_turn)
     finally:
         kill_all(sides)
 
 
 def main() -> None:
     """Measure and print."""
-    asked = arguments(__doc__ or "")
+    options = arguments(__doc__ or "")
     with tempfile.TemporaryDirectory() as name:
-        print(answer(asked, measure(asked, Path(name), shown), "mesh", "loop"))
+        print(answer(options, measure(options, Path(name), shown), "mesh", "loop"))
 
 
 if __name__ == "__main__":

@@ -38,7 +38,7 @@ HEALTH = "/health"
 ASKED_EVERY_S = 1.0
 HEALTH_EVERY_S = 0.1
 PLAYING_S = 300.0  # until jobs play: the first one compiles the kernels
-QUIET_S = 10.0  # in which nobody asks, to see what the node uses by itself
+QUIET_S = 10.0  # time without requests, to measure the node's own CPU use
 BARE = "--bare"
 LOOP = "import os; os.nice(10)\nwhile True: pass"  # nice as a job is
 SELFPLAY = {"selfplay.bootstrap_games": "10000000", "selfplay.minutes_per_job": "60"}
@@ -96,9 +96,13 @@ async def run_clients(port: int, clients: int, paths: Sequence[str], seconds: fl
         )
         for number in range(clients)
     )
-    health, *found = await asyncio.gather(ask_regularly(port, clients, HEALTH, HEALTH_EVERY_S, begin, end), *others)
-    asked = Latencies([it for times in found for it in times.took_s], sum(times.errors for times in found))
-    return {"health": health, "others": asked}
+    health, *per_client = await asyncio.gather(
+        ask_regularly(port, clients, HEALTH, HEALTH_EVERY_S, begin, end), *others
+    )
+    combined = Latencies(
+        [latency_s for times in per_client for latency_s in times.took_s], sum(times.errors for times in per_client)
+    )
+    return {"health": health, "others": combined}
 
 
 def measured(
@@ -106,9 +110,9 @@ def measured(
 ) -> dict[str, dict[str, float]]:
     """Measure the latencies of a server and the CPU time that its process used."""
     before = cpu_s(process), monotonic()
-    found = asyncio.run(run_clients(port, clients, paths, seconds))
+    latencies = asyncio.run(run_clients(port, clients, paths, seconds))
     share = (cpu_s(process) - before[0]) / (monotonic() - before[1])
-    return {**{path: times.figures() for path, times in found.items()}, "cpu": {"cores": round(share, 3)}}
+    return {**{path: times.figures() for path, times in latencies.items()}, "cpu": {"cores": round(share, 3)}}
 
 
 # ---- what keeps the cores busy ----
@@ -192,17 +196,17 @@ def run(seconds: float, clients: int, busy: str, paths: Sequence[str]) -> dict[s
         sizes = {path: len(node.get(path)) for path in (HEALTH, *paths)}
         began = monotonic()
         before = sum(map(cpu_s, burners))
-        found = measured(node.process, node.port, clients, paths, seconds)
+        results = measured(node.process, node.port, clients, paths, seconds)
         with bare_server(sizes) as (process, port):
             bound = measured(process, port, clients, paths, seconds)
         burnt = (sum(map(cpu_s, burners)) - before) / (monotonic() - began)
         lag_s = node.metric("event_loop_lag_seconds")
-    kept = 1 - (found["cpu"]["cores"] - alone) / cores
+    kept = 1 - (results["cpu"]["cores"] - alone) / cores
     return {
         "clients": clients, "seconds": seconds, "busy": busy, "busy_cores": round(burnt, 2),
         "jobs_keep": round(kept, 3), "bytes": sizes,
-        "node": found, "node_lag_ms": round(1000 * lag_s, 1), "bare": bound,
-        "health_p99_ratio": round(found["health"]["p99_ms"] / bound["health"]["p99_ms"], 2),
+        "node": results, "node_lag_ms": round(1000 * lag_s, 1), "bare": bound,
+        "health_p99_ratio": round(results["health"]["p99_ms"] / bound["health"]["p99_ms"], 2),
     }  # fmt: skip
 
 
@@ -216,9 +220,9 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=200)
     parser.add_argument("--busy", choices=("selfplay", "loops"), default="selfplay")
     parser.add_argument("--paths", default="/status")
-    asked_for = parser.parse_args()
-    found = run(asked_for.seconds, asked_for.clients, asked_for.busy, asked_for.paths.split(","))
-    print(json.dumps({**found, "cpu": cpu_name(), **load_of_machine()}, indent=1))
+    options = parser.parse_args()
+    report = run(options.seconds, options.clients, options.busy, options.paths.split(","))
+    print(json.dumps({**report, "cpu": cpu_name(), **load_of_machine()}, indent=1))
 
 
 if __name__ == "__main__":

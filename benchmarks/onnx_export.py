@@ -45,15 +45,15 @@ def played_positions(key: ConfigKey, count: int, seed: int = 1) -> Positions:
     rng = np.random.default_rng(seed)
     states = []
     batch = GameBatch.start(key, GAMES_AT_ONCE)
-    found = 0
-    while found < count:
+    position_count = 0
+    while position_count < count:
         batch.advance()
         rows = np.flatnonzero(~batch.over)
         if not len(rows):
             batch = GameBatch.start(key, GAMES_AT_ONCE)
             continue
         states.append(batch.states[rows])
-        found += len(rows)
+        position_count += len(rows)
         batch.apply(pick_random_legal_ids(batch.legal(rows), rng), rows)
     return to_evaluator_input(GameBatch(batch.board, batch.variant, np.concatenate(states)), np.arange(count))
 
@@ -62,13 +62,13 @@ def legal_logits(board: Board, logits: Array, arrays: dict[str, Array]) -> Array
     """The logits of the legal ids from the output of the graph, as docs/formats/exported-net.md describes it."""
     ids = arrays["ids"]
     rows = np.repeat(np.arange(len(logits)), arrays["counts"])
-    found = logits[rows, ids]
+    id_logits = logits[rows, ids]
     for place in np.unique(arrays["member_of"]):
         action = board.decode(ids[place])
         cells = arrays["member_cell"][arrays["member_of"] == place]
         width = at.REGION_COLOURS if action.kind is ActionKind.REGION else len(board.axes)
-        found[place] = logits[rows[place], ids[place] + (cells - action.cell) * width].mean()
-    return found
+        id_logits[place] = logits[rows[place], ids[place] + (cells - action.cell) * width].mean()
+    return id_logits
 
 
 def session_of(path: Path) -> onnxruntime.InferenceSession:
@@ -85,7 +85,7 @@ def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
     session = session_of(exported)
     parts = split_positions(played_positions(checkpoint.net.key, count), BATCH)
     evaluator.evaluate(parts[0])
-    found = dict.fromkeys(("logits", "chances", "lines_and_regions"), 0.0)
+    report = dict.fromkeys(("logits", "chances", "lines_and_regions"), 0.0)
     ours_s = theirs_s = 0.0
     for part in parts:
         begun = process_time()
@@ -97,10 +97,12 @@ def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
         theirs_s = theirs_s + process_time() - middle
         movers = part.states[part.rows, at.PLAYER] - 1
         by_seat = np.array([np.roll(row, mover) for row, mover in zip(chances, movers, strict=True)])
-        found["logits"] = max(found["logits"], float(abs(legal_logits(part.board, logits, arrays) - ours.logits).max()))
-        found["chances"] = max(found["chances"], float(abs(by_seat - ours.values).max()))
-        found["lines_and_regions"] += len(np.unique(arrays["member_of"]))
-    return found | {"ours_per_s": round(count / ours_s), "onnx_per_s": round(count / theirs_s)}
+        report["logits"] = max(
+            report["logits"], float(abs(legal_logits(part.board, logits, arrays) - ours.logits).max())
+        )
+        report["chances"] = max(report["chances"], float(abs(by_seat - ours.values).max()))
+        report["lines_and_regions"] += len(np.unique(arrays["member_of"]))
+    return report | {"ours_per_s": round(count / ours_s), "onnx_per_s": round(count / theirs_s)}
 
 
 def compare_experts(games: list[str], count: int) -> Iterator[tuple[str, dict[str, float]]]:
@@ -120,9 +122,9 @@ def main() -> None:
     parser.add_argument("--positions", type=int, default=10_000)
     arguments = parser.parse_args()
     agree = True
-    for game, found in compare_experts(arguments.games, arguments.positions):
-        print(json.dumps({"game": game, "positions": arguments.positions, **found}), flush=True)
-        agree &= found["logits"] <= TOLERANCE and found["chances"] <= TOLERANCE
+    for game, report in compare_experts(arguments.games, arguments.positions):
+        print(json.dumps({"game": game, "positions": arguments.positions, **report}), flush=True)
+        agree &= report["logits"] <= TOLERANCE and report["chances"] <= TOLERANCE
     sys.exit(0 if agree else 1)
 
 

@@ -42,7 +42,7 @@ def sample_positions(key: ConfigKey, evaluator: Evaluator, games: int, rng: np.r
 def compare_targets(
     batch: GameBatch, evaluator: Evaluator, settings: AnySettings, sims: int, rng: np.random.Generator
 ) -> dict[str, float]:
-    """Means over the positions."""
+    """Search each position twice, and return the mean overlap, top probability and surprise of the targets."""
     slots = np.arange(len(batch))
     search = create_search(batch.board, batch.variant.players, len(batch), settings)
 

@@ -80,13 +80,13 @@ def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[lis
 
 def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> bool:
     """Review games with a planted blunder; whether all were marked in time."""
-    thinker = PlayEngine(rng)
+    engine = PlayEngine(rng)
     marked = 0
     marks = 0
     seconds = []
     for plies, number, cost in islice(with_blunder(player, rng), games):
         begun = process_time()
-        mistakes = [it.ply for it in review_game(str(KEY), plies, thinker, lambda _: None).mistakes]
+        mistakes = [mistake.ply for mistake in review_game(str(KEY), plies, engine, lambda _: None).mistakes]
         seconds.append(round(process_time() - begun, 1))
         marked += number in mistakes
         marks += len(mistakes)
@@ -97,25 +97,25 @@ def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> boo
 
 def measure_puzzles(wanted: int, player: Player, rng: np.random.Generator) -> bool:
     """Find puzzles and search them deeper; whether enough solutions hold."""
-    thinker = PlayEngine(rng)
+    engine = PlayEngine(rng)
     holding = 0
     finding_s = 0.0
     levels: list[str] = []
     for games in count(1):
         plies = played_on(Game.start(KEY), player)
         begun = process_time()
-        found = puzzle_finder.find_puzzles(str(KEY), plies, thinker, lambda _: None).puzzles
+        puzzles = puzzle_finder.find_puzzles(str(KEY), plies, engine, lambda _: None).puzzles
         finding_s += process_time() - begun
-        for puzzle in found[: wanted - len(levels)]:
+        for puzzle in puzzles[: wanted - len(levels)]:
             chances = puzzle_finder.win_chance_by_ply(
-                game_after_plies(Game.start(KEY), plies[: puzzle.ply]), thinker, DEEPER * puzzle_finder.SIMS
+                game_after_plies(Game.start(KEY), plies[: puzzle.ply]), engine, DEEPER * puzzle_finder.SIMS
             )
             solved = chances.pop(puzzle.solution)
             holding += solved > max(chances.values())
             levels.append(puzzle.difficulty)
             show(difficulty=puzzle.difficulty, solution=round(solved, 2), next_best=round(max(chances.values()), 2))
         if len(levels) == wanted:
-            counts = {it: levels.count(it) for it in sorted(set(levels))}
+            counts = {level: levels.count(level) for level in sorted(set(levels))}
             show(puzzles=wanted, holding=holding, games=games, cpu_s_per_game=round(finding_s / games, 1), **counts)
             break
     return holding >= HOLDING_MIN * wanted
@@ -132,13 +132,13 @@ def main() -> int:
     parser.add_argument("what", choices=("reviews", "puzzles"))
     parser.add_argument("--count", type=int, help="games with a blunder (10), or puzzles (100)")
     parser.add_argument("--seed", type=int, default=1)
-    wish = parser.parse_args()
+    options = parser.parse_args()
     torch.set_num_threads(1)
-    rng = np.random.default_rng(wish.seed)
+    rng = np.random.default_rng(options.seed)
     player = load_agent(PLAYER, KEY, device="cpu", deterministic=True).player(rng)
-    if wish.what == "reviews":
-        return int(not measure_reviews(wish.count or 10, player, rng))
-    return int(not measure_puzzles(wish.count or 100, player, rng))
+    if options.what == "reviews":
+        return int(not measure_reviews(options.count or 10, player, rng))
+    return int(not measure_puzzles(options.count or 100, player, rng))
 
 
 if __name__ == "__main__":

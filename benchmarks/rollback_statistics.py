@@ -143,7 +143,7 @@ def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget
     games = _summed(played)
     surplus = np.stack([_summed(scores) for scores in above])
     window = round(LIMITS.elo_drop_window_hours)
-    found = np.full(len(played), np.inf)
+    rejection_hours = np.full(len(played), np.inf)
     for hour in range(1, played.shape[1] + 1):
         late = (surplus[:, :, hour] - surplus[:, :, max(0, hour - window)]).min(axis=0)
         for span in active_test_windows(float(hour), LIMITS.elo_drop_window_hours, budget):
@@ -152,8 +152,8 @@ def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget
             wrong &= games[:, hour] - games[:, start] >= LIMITS.min_games_for_evaluation
             if span.recent:
                 wrong &= late < 0
-            found = np.where(wrong, np.minimum(found, hour), found)
-    return found
+            rejection_hours = np.where(wrong, np.minimum(rejection_hours, hour), rejection_hours)
+    return rejection_hours
 
 
 def failure_hours(counts: Counts) -> FloatArray:

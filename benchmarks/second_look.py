@@ -1,4 +1,4 @@
-"""`python -m benchmarks.second_look GAME`: what it costs to find out who has played a game, and how sure that is.
+"""`python -m benchmarks.second_look GAME`: measures the cost and the reliability of auditing who played a game.
 
 The expert plays in each precision; those of GPUs are emulated. In a gauntlet its opponent is a slightly changed copy,
 and their decisions are made again by the same nets, and once by each other (a liar that is hard to find out).
@@ -41,8 +41,10 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
-CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which weights are changed
-SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight nets
+# Standard deviations of the factors by which weights are changed.
+CHANGE = 0.05
+LARGE_CHANGE = 0.3
+SAMPLES_PER_NET = 2  # samples of a game between changes of net; a game on a small board then has about eight nets
 
 
 def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: int) -> None:
@@ -70,7 +72,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
 
 
 def measure_selfplay(net: Net, precisions: Sequence[str], spec: SelfplaySpec) -> None:
-    """Print how often each kind of machine is the nearer and the farther one."""
+    """Audit the selfplay of honest and faulty machines, and print the counts for each."""
     successor = perturbed(net, CHANGE)
     exact = evaluator_in("fp32", net)
     fast = evaluator_in("int8", net)

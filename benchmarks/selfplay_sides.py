@@ -87,7 +87,7 @@ class Side:
         after = self._cpu_s()
         made = self.made - made_before
         self.signal(signal.SIGSTOP)
-        jobs_s, others_s = (after[it] - before[it] for it in (0, 1))
+        jobs_s, others_s = (after[index] - before[index] for index in (0, 1))
         return {
             "per_s": made / took_s, "per_core_s": made / (jobs_s + others_s),
             "other_processes_cores": others_s / took_s,
@@ -95,12 +95,12 @@ class Side:
 
     def _cpu_s(self) -> tuple[float, float]:
         """CPU seconds that the jobs have used, and those of the other processes."""
-        found = [0.0, 0.0]
+        totals_s = [0.0, 0.0]
         for process in self.processes():
             with suppress(psutil.NoSuchProcess):
                 times = process.cpu_times()
-                found[JOBS not in process.cmdline()] += times.user + times.system
-        return found[0], found[1]
+                totals_s[JOBS not in process.cmdline()] += times.user + times.system
+        return totals_s[0], totals_s[1]
 
 
 def progress_line(job: Job, report: JobMessage) -> bytes | None:
@@ -146,15 +146,16 @@ def in_turns(
     """Let two running sides play `turns` turns each; return their median rates and leave both stopped."""
     sides = dict((first, second))
     order = (first[0], second[0], second[0], first[0])
-    found: dict[str, list[Rates]] = {name: [] for name in sides}
+    turn_rates: dict[str, list[Rates]] = {name: [] for name in sides}
     for side in sides.values():
         side.signal(signal.SIGSTOP)
     for number in range(2 * turns):
         name = order[number % 4]
-        found[name].append(sides[name].turn(seconds))
-        on_turn(f"{name} {found[name][-1]}")
+        turn_rates[name].append(sides[name].turn(seconds))
+        on_turn(f"{name} {turn_rates[name][-1]}")
     return {
-        name: {it: round(median(turn[it] for turn in rates), 3) for it in rates[0]} for name, rates in found.items()
+        name: {metric: round(median(turn[metric] for turn in rates), 3) for metric in rates[0]}
+        for name, rates in turn_rates.items()
     }
 
 

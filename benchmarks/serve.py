@@ -42,7 +42,7 @@ from ringrift_core.players.factory import build_player
 from ringrift_core.players.names import expert_net_path
 
 RETRY_S = 0.2
-STEADY_S = 20.0  # of play before and between the faults
+STEADY_S = 20.0  # time of undisturbed play before and between the faults
 
 
 @dataclass(slots=True)
@@ -109,7 +109,7 @@ def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -
     result = play_match(key, players, openings)
     cpu_s = process_time() - begun_cpu
     wall_s = monotonic() - begun
-    moves = -key.players * sum(len(it.choices) for it in openings)
+    moves = -key.players * sum(len(opening.choices) for opening in openings)
     for played in result.games:
         game = Game.start(key)
         for decision in played.decisions:
@@ -122,8 +122,8 @@ def matches_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening],
     """Divide the openings among matches that run at once, and add up their speeds."""
     with ProcessPoolExecutor(matches, get_context("spawn")) as pool:
         speeds = list(pool.map(partial(match_speed, key, net, sims), (openings[i::matches] for i in range(matches))))
-    total = {name: round(sum(it[name] for it in speeds), 1) for name in ("moves", "per_s")}
-    return total | {"per_cpu_s": round(sum(it["per_cpu_s"] for it in speeds) / matches, 1)}
+    total = {name: round(sum(speed[name] for speed in speeds), 1) for name in ("moves", "per_s")}
+    return total | {"per_cpu_s": round(sum(speed["per_cpu_s"] for speed in speeds) / matches, 1)}
 
 
 async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dict[str, float]:
@@ -132,7 +132,7 @@ async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dic
     begun = monotonic()
     begun_cpu = server.cpu_s()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
-        await asyncio.gather(*(play(session, f"{server.url}/move", it, {"sims": sims}, tally) for it in games))
+        await asyncio.gather(*(play(session, f"{server.url}/move", game, {"sims": sims}, tally) for game in games))
     moves = len(tally.seconds)
     cpu_s = server.cpu_s() - begun_cpu
     wall_s = monotonic() - begun
@@ -143,7 +143,7 @@ async def serve_speed(server: ServeProcess, games: list[Game], sims: int) -> dic
 async def with_faults(
     server: ServeProcess, new_game: Callable[[], Game], games: int, effort: dict[str, int], net: Path
 ) -> dict[str, float]:
-    """Keep `games` games going while things happen to the server; `net` is the file of its champion."""
+    """Keep `games` games going while the champion's file `net` is replaced and processes are killed."""
     tally = ServeStats()
     faults = []
 
@@ -153,7 +153,7 @@ async def with_faults(
 
     newer = net.with_name("newer.pth")
     await asyncio.to_thread(create_net_file, newer, str(new_game().config_key), None, 0, net)
-    digests = [hashlib.sha256(it.read_bytes()).hexdigest() for it in (net, newer)]
+    digests = [hashlib.sha256(path.read_bytes()).hexdigest() for path in (net, newer)]
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
         players = [asyncio.create_task(player(session)) for _ in range(games)]
         await asyncio.sleep(STEADY_S)
@@ -167,8 +167,8 @@ async def with_faults(
             await asyncio.to_thread(fault)
             faults.append((begun, monotonic()))
             await asyncio.sleep(STEADY_S / 2)
-        for it in players:
-            it.cancel()
+        for task in players:
+            task.cancel()
         await asyncio.gather(*players, return_exceptions=True)
     changed = max(sent for sent, sha256 in tally.champions if sha256 != digests[1])
     return times_of(steady) | {
@@ -186,7 +186,7 @@ async def with_faults(
 
 def times_of(seconds: list[float]) -> dict[str, float]:
     """Percentiles of the time to an answer."""
-    return {f"p{it}_ms": round(1000 * float(np.percentile(seconds, it))) for it in (50, 99)}
+    return {f"p{percent}_ms": round(1000 * float(np.percentile(seconds, percent))) for percent in (50, 99)}
 
 
 def main() -> None:
@@ -195,25 +195,25 @@ def main() -> None:
     parser.add_argument("--game", type=ConfigKey.parse, default="hex8_2p")
     for name, usual in (("games", 200), ("sims", 64), ("ms", 1000), ("workers", 2)):
         parser.add_argument(f"--{name}", type=int, default=usual)
-    asked = parser.parse_args()
-    key = asked.game
-    openings = list(choose_openings(key, asked.games * key.players, 1)[0])  # one for each game of the server
+    options = parser.parse_args()
+    key = options.game
+    openings = list(choose_openings(key, options.games * key.players, 1)[0])  # one for each game of the server
     with tempfile.TemporaryDirectory() as folder:
         net = Path(shutil.copy(expert_net_path(key), Path(folder) / f"canonical_{key}.pth"))
-        blocks = openings[: -(-asked.games // key.players)]  # a match plays each opening once for each seat
+        blocks = openings[: -(-options.games // key.players)]  # a match plays each opening once for each seat
         peers = {
-            "match": matches_speed(key, net, asked.sims, blocks, 1),
-            "matches": matches_speed(key, net, asked.sims, blocks, asked.workers),
+            "match": matches_speed(key, net, options.sims, blocks, 1),
+            "matches": matches_speed(key, net, options.sims, blocks, options.workers),
         }
-        with ServeProcess("--follow", folder, "--workers", str(asked.workers)) as server:
-            speed = asyncio.run(serve_speed(server, [opened(key, it) for it in openings], asked.sims))
-            ratios = {name: round(speed["per_s"] / it["per_s"], 2) for name, it in peers.items()}
+        with ServeProcess("--follow", folder, "--workers", str(options.workers)) as server:
+            speed = asyncio.run(serve_speed(server, [opened(key, opening) for opening in openings], options.sims))
+            ratios = {name: round(speed["per_s"] / peer["per_s"], 2) for name, peer in peers.items()}
             print(json.dumps({"game": str(key), **peers, "serve": speed, "ratios": ratios}), flush=True)
-            others = cycle(choose_openings(key, 20 * asked.games, 2)[0])
-            effort = {"sims": asked.sims, "ms": asked.ms}
-            faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), asked.games, effort, net))
-    print(json.dumps({"promised_ms": asked.ms, **faults}))
-    sys.exit(1 if any(it[name] for it in (speed, faults) for name in ("wrong", "failed")) else 0)
+            others = cycle(choose_openings(key, 20 * options.games, 2)[0])
+            effort = {"sims": options.sims, "ms": options.ms}
+            faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), options.games, effort, net))
+    print(json.dumps({"promised_ms": options.ms, **faults}))
+    sys.exit(1 if any(result[name] for result in (speed, faults) for name in ("wrong", "failed")) else 0)
 
 
 if __name__ == "__main__":

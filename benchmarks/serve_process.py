@@ -22,7 +22,7 @@ POLL_S = 0.05
 
 
 class ServeProcess:
-    """Runs during its `with` block."""
+    """A `ringrift serve` process that runs until the end of its `with` block."""
 
     def __init__(self, *options: str, environment: Mapping[str, str] | None = None) -> None:
         self._options = options
@@ -62,7 +62,7 @@ class ServeProcess:
 
     def cpu_s(self) -> float:
         """The CPU time of the server and its workers so far."""
-        return sum(sum(it.cpu_times()[:2]) for it in (psutil.Process(self.process.pid), *self.workers))
+        return sum(sum(process.cpu_times()[:2]) for process in (psutil.Process(self.process.pid), *self.workers))
 
     def ask(self, path: str, body: object = None, headers: Mapping[str, str] | None = None) -> tuple[int, Any]:
         """The status and the JSON or text of an answer; a body that is not bytes is sent as JSON."""

@@ -132,15 +132,15 @@ def measure(key: ConfigKey, folder: Path, *, longest: bool) -> dict[str, float]:
 def main() -> None:
     """Print the figures of each config, on one core."""
     numba.set_num_threads(1)
-    found = {}
+    results = {}
     for text in sys.argv[1:] or DEFAULT:
         key = ConfigKey.parse(text)
         with TemporaryDirectory() as folder:
-            found[text] = {
+            results[text] = {
                 "spread": measure(key, Path(folder), longest=False),
                 "long": measure(key, Path(folder), longest=True),
             }
-    print(json.dumps({"configs": found, "cpu": cpu_name(), "cores": usable_cores()}, indent=1))
+    print(json.dumps({"configs": results, "cpu": cpu_name(), "cores": usable_cores()}, indent=1))
 
 
 if __name__ == "__main__":

@@ -98,29 +98,29 @@ def main() -> None:
     parser.add_argument("--machines", type=int, nargs="+", default=[2, 4, 8])
     parser.add_argument("--steps", type=int, default=800, help=f"of each machine; a multiple of {DILOCO_ROUNDS}")
     parser.add_argument("--seed", type=int, default=1)
-    asked = parser.parse_args()
+    options = parser.parse_args()
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    torch.manual_seed(asked.seed)
-    key = ConfigKey.parse(asked.game)
-    store = ShardReader((asked.shards,))
-    steps = asked.steps
-    stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
+    torch.manual_seed(options.seed)
+    key = ConfigKey.parse(options.game)
+    store = ShardReader((options.shards,))
+    steps = options.steps
+    stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), BATCH, options.seed, 0.05)
     builder = BatchTensorBuilder(key, CPU)
     kept = stream.validation_samples()
     held = builder.build_tensors(kept, np.zeros(len(kept), np.int64))
     with open_batch_feed(stream, builder, Rank(), 0, loaders=0) as batches:
-        parent = trained(Net(key, asked.size, NET_VERSION), batches, asked.before, 2 * RATE)
+        parent = trained(Net(key, options.size, NET_VERSION), batches, options.before, 2 * RATE)
 
     def show(name: str, run: Callable[[Net, Iterator[Batch]], Net]) -> None:
         with open_batch_feed(replace(stream), builder, Rank(), 0, loaders=0) as same:
             nets = parent, run(parent, same)
-        before, after = (Trainer(it, TrainerSettings(steps=1), CPU).validation_losses(*held).total for it in nets)
+        before, after = (Trainer(net, TrainerSettings(steps=1), CPU).validation_losses(*held).total for net in nets)
         print(f"{name}: {before - after:.3f}", flush=True)
 
     show("one machine", partial(trained, steps=steps))
     show("one machine, four times the learning rate", partial(trained, steps=steps, rate=4 * RATE))
-    for count in asked.machines:
+    for count in options.machines:
         show(f"{count} machines", partial(shared, steps=steps, machines=count))
         show(f"{count} machines, baseline", partial(shared, steps=steps, machines=count, merger_type=BaselineMerger))
         show(f"one machine, {count} times as long", partial(trained, steps=count * steps))

@@ -79,9 +79,8 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
     builder = BatchTensorBuilder(key, CPU, net.arch.version)
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
     rows = rows.select(np.arange(len(rows))[: variant.samples])
-    trainer.step(
-        *builder.build_tensors(rows.select(np.arange(2)), np.zeros(2, np.int64)), rate=0.0
-    )  # loads the kernels
+    # A step without effect loads the kernels.
+    trainer.step(*builder.build_tensors(rows.select(np.arange(2)), np.zeros(2, np.int64)), rate=0.0)
     started = process_time()
     draws = draw_weighted_indices(rows, rng)
     while (spent_s := process_time() - started) < variant.seconds:

@@ -27,7 +27,7 @@ SAMPLES = 300 * 256  # that the training draws
 
 
 def cost(folder: Path, rows: int) -> dict[str, float]:
-    """The time that it takes in this process, which must be a new one, and how many rows it reads."""
+    """Measure the CPU time and the samples read to build a replay window. Call this in a fresh process."""
     store = ShardReader((folder,))
     choice = ShardSelector(rows, SAMPLES, seed=1)
     began = process_time()
@@ -44,14 +44,14 @@ def main() -> None:
     make_folder(options.folder)
     maker = ShardMaker(options.folder, max(options.shards))
     now = datetime.now(UTC)
-    found = list[dict[str, float]]()
+    results = list[dict[str, float]]()
     for count in sorted(options.shards):
         for number in range(len(list_shard_paths(options.folder)), count):
             maker.write(number, now - MONTH * (1 - number / max(options.shards)), merged=PARTS_MAX)
         rows = sum(read_manifest(path).counts.samples for path in list_shard_paths(options.folder))
         with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
-            found.append({"shards": count, **pool.submit(cost, options.folder, rows).result()})
-    json.dump(found, sys.stdout, indent=2)
+            results.append({"shards": count, **pool.submit(cost, options.folder, rows).result()})
+    json.dump(results, sys.stdout, indent=2)
 
 
 if __name__ == "__main__":

@@ -28,14 +28,14 @@ START = "start"
 Figure = Callable[[Mapping[str, Any]], float]
 
 
-def judged(found: Mapping[str, Any]) -> float:
+def judged(report: Mapping[str, Any]) -> float:
     """Positions that the net of a selfplay run has judged per second."""
-    return float(found["results"][0]["judged_per_s"])
+    return float(report["results"][0]["judged_per_s"])
 
 
 WORK: Mapping[str, tuple[str, Figure]] = {
-    "engine": ("bench engine --game square8_2p --games 8000 --runs 1", lambda it: it["plies_per_s_per_core"]),
-    "search": ("bench search --game square8_2p --sims 32", lambda it: it["results"][0]["decisions_per_s"]),
+    "engine": ("bench engine --game square8_2p --games 8000 --runs 1", lambda report: report["plies_per_s_per_core"]),
+    "search": ("bench search --game square8_2p --sims 32", lambda report: report["results"][0]["decisions_per_s"]),
     "selfplay": ("bench selfplay --game square8_2p --runs 1 --seconds 3 --size nano", judged),
 }  # fmt: skip
 
@@ -55,8 +55,8 @@ def measured(checkout: Path, cache: Path, name: str) -> float:
     words, figure = WORK[name]
     line = [str(checkout / ".venv" / "bin" / "python"), "-P", "-c", COMMAND, *words.split(), "--json"]
     environment = {**copy_environment(), "RINGRIFT_CACHE_DIR": str(cache)}
-    done = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
-    return figure(json.loads(done.stdout))
+    process = subprocess.run(line, cwd=checkout, env=environment, stdout=subprocess.PIPE, check=True, text=True)  # noqa: S603
+    return figure(json.loads(process.stdout))
 
 
 def compared(name: str, ours: Path, other: Path, caches: Path, runs: int) -> Mapping[str, object]:

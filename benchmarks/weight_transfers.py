@@ -42,7 +42,9 @@ def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines:
     """Print in which round each kind of helper would be rejected."""
     rounds = list[list[WeightDelta]]()
     shared(net, batches, DILOCO_ROUNDS * steps, machines, rounds.append)
-    cosines = [torch.cosine_similarity(own.weights, it.weights.float(), 0) for own, *rest in rounds for it in rest]
+    cosines = [
+        torch.cosine_similarity(own.weights, delta.weights.float(), 0) for own, *rest in rounds for delta in rest
+    ]
     print("cosines of honest changes (min, median, max):", np.percentile(cosines, [0, 50, 100]).round(2))
     for name, falsify in HELPERS.items():
         validators = defaultdict[int, DeltaValidator](DeltaValidator)
