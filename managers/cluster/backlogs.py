@@ -12,9 +12,9 @@ from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
-FIRST_GAME_S = 1200.0  # for a job to finish a game: it plays thousands in lockstep, and large boards take long
-SPARE_RUNS = 2  # for the new samples of this many runs, unused draws are carried over
-TRAINED_S = 1500.0  # for counted games to be trained on: a run of each configuration is due every 15 minutes at most
+FIRST_GAME_S = 1200.0  # a job gets this long to finish a game: it plays thousands in lockstep
+SPARE_RUNS = 2  # unused draws are carried over, up to the new samples of this many runs
+TRAINED_S = 1500.0  # counted games should be trained on within this time; a run is due at least every 15 minutes
 
 
 @dataclass(slots=True)
@@ -42,22 +42,24 @@ class UncountedGames:
             self._batches[-1] = _GameBatch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
 
     def pop_counted_gpu_s(self, counted: int) -> float:
-        """Record the machine's total in the state; returns the GPU seconds of the games by which it has grown."""
+        """Record the machine's total of counted games, and return the GPU seconds of the newly counted ones."""
         games = float(counted - self._counted)
         gpu_s = 0.0
         self._counted = counted
         while games > 0 and self._batches:
             batch = self._batches.popleft()
             if batch.games > games:
-                left = 1 - games / batch.games
-                self._batches.appendleft(_GameBatch(batch.at, left * batch.gpu_s, left * batch.games))
-                return gpu_s + (1 - left) * batch.gpu_s
-            games = games - batch.games
-            gpu_s = gpu_s + batch.gpu_s
+                remaining_share = 1 - games / batch.games
+                self._batches.appendleft(
+                    _GameBatch(batch.at, remaining_share * batch.gpu_s, remaining_share * batch.games)
+                )
+                return gpu_s + (1 - remaining_share) * batch.gpu_s
+            games -= batch.games
+            gpu_s += batch.gpu_s
         return gpu_s
 
     def pop_overdue_gpu_s(self, before: float) -> float:
-        """Give up the games that were finished before a time; returns their GPU seconds."""
+        """Give up the games that were finished before a time, and return their GPU seconds."""
         batches = self._batches
         gpu_s = 0.0
         while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
@@ -78,38 +80,49 @@ class UntrainedSamples:
     """The counted samples of one configuration that no finished training run has seen yet."""
 
     def __init__(self, learner: Learner) -> None:
-        self._trained = self._resolved = learner.trained_rows
-        self._totals: deque[tuple[float, int]] = deque()  # when, and the samples that were counted by then
-        self._spare_draws = 0  # of earlier runs; a short run between long ones, such as a contest, wastes nothing
+        self._trained_samples = learner.trained_rows
+        self._settled_samples = learner.trained_rows  # the samples whose outcome has been reported
+        self._totals: deque[tuple[float, int]] = deque()  # pairs of a time and the samples counted by then
+        # Draws that earlier runs did not need, so that a short run between long ones, such as a contest, wastes
+        # nothing.
+        self._spare_draws = 0
 
     def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:
-        """The outcomes since the previous call."""
+        """Return what has become of samples since the previous call."""
         learner = state.learner(game)
+        self._totals.append((at, learner.total_data.rows))
+
+        # A finished run has used as many of the new samples as its replay window and its draws could cover.
         trained = 0.0
         skipped = 0.0
-        overdue = 0
-        self._totals.append((at, learner.total_data.rows))
-        if (new := learner.trained_rows - self._trained) > 0:
+        new_samples = learner.trained_rows - self._trained_samples
+        if new_samples > 0:
             window = replay_window_size(learner.trained_rows)
             draws = self._spare_draws + (_latest_run_samples(state, learner) or window)
-            used = min(new, window, draws)
-            self._spare_draws = min(window, new * SPARE_RUNS, draws - used)
-            share = used / new
+            used_samples = min(new_samples, window, draws)
+            self._spare_draws = min(window, new_samples * SPARE_RUNS, draws - used_samples)
+            used_share = used_samples / new_samples
             samples = self._settle_up_to(learner.trained_rows)
-            trained = share * samples
-            skipped = (1 - share) * samples
-        self._trained = learner.trained_rows
+            trained = used_share * samples
+            skipped = (1 - used_share) * samples
+        self._trained_samples = learner.trained_rows
+
+        # Samples that no run has reached by their deadline are overdue.
+        overdue = 0
         while self._totals[0][0] < at - TRAINED_S:
-            overdue += self._settle_up_to(self._totals.popleft()[1])
+            _, total = self._totals.popleft()
+            overdue += self._settle_up_to(total)
         return SampleUsageCounts(trained, skipped, overdue)
 
     def _settle_up_to(self, total: int) -> int:
-        before = self._resolved
-        self._resolved = max(self._resolved, total)
-        return self._resolved - before
+        """Mark the first `total` samples as settled, and return how many of them were not settled before."""
+        previous_total = self._settled_samples
+        self._settled_samples = max(self._settled_samples, total)
+        return self._settled_samples - previous_total
 
 
 def _latest_run_samples(state: ClusterState, learner: Learner) -> int:
-    """How many samples the latest run drew; 0 if unknown."""
-    job = state.jobs.get(next((net.job for net in reversed(learner.nets.values()) if net.job), ""))
+    """Return how many samples the latest run drew, or 0 if that is unknown."""
+    job_id = next((net.job for net in reversed(learner.nets.values()) if net.job), "")
+    job = state.jobs.get(job_id)
     return job.task.steps * job.task.batch if job is not None and isinstance(job.task, TrainingTask) else 0

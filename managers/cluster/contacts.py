@@ -12,22 +12,22 @@ from typing import Protocol
 from managers.state.cluster_state import ClusterState
 
 CHAMPIONS_BYTES = 16
-STANDSTILL_S = 5.0  # between two polls, which are a second apart; a longer pause means that this node was stalled
-PAIR = 2  # members; neither can tell whether the other one is gone or it is cut off itself
+STANDSTILL_S = 5.0  # polls are a second apart; a longer gap than this means that this node was stalled
+PAIR = 2  # with two members, neither can tell whether the other is gone or it is cut off itself
 
 
 @dataclass(frozen=True, slots=True)
 class GossipObservation:
     """The latest record of a member, and whether it is online."""
 
-    session: int  # in which it has signed the record
+    session: int  # the session in which the member signed the record
     is_alive: bool  # False: it is suspected, dead, or has left
     has_left: bool = False  # announced its shutdown
     addresses: tuple[str, ...] = ()
     health: str = "ok"  # ok, degraded or failing, as it reports itself
     cause: str = ""  # why it is not ok, as a short code
     files: str = ""  # a digest that changes with its files and installed champions; "": not reported
-    champions: bytes = b""  # `champions_digest` of those that it has installed
+    champions: bytes = b""  # the `champions_digest` of the champions that it has installed
 
     @property
     def health_text(self) -> str:
@@ -36,7 +36,7 @@ class GossipObservation:
 
 
 def champions_digest(champions: Mapping[str, str]) -> bytes:
-    """One digest of all champions of a node; empty where there are none."""
+    """Hash all champions of a node into one digest, which is empty if there are none."""
     text = "\n".join(f"{game} {sha256}" for game, sha256 in sorted(champions.items()))
     return blake2b(text.encode(), digest_size=CHAMPIONS_BYTES).digest() if text else b""
 
@@ -49,7 +49,7 @@ class GossipView(Protocol):
         """Whether so many members are missing at once that the fault may be this node's."""
 
     def member_observations(self) -> Mapping[str, GossipObservation]:
-        """The other members by name."""
+        """Return the latest observation of each other member, by name."""
 
 
 class NoGossip:
@@ -58,12 +58,12 @@ class NoGossip:
     is_cut_off = False
 
     def member_observations(self) -> Mapping[str, GossipObservation]:
-        """Nothing."""
+        """Return no observations."""
         return {}
 
 
 class ContactTracker:
-    """When each member was last heard, by its session."""
+    """Tracks when each session of a member was last heard."""
 
     def __init__(self, standstill_s: float = STANDSTILL_S) -> None:
         self._standstill_s = standstill_s
@@ -86,25 +86,28 @@ class ContactTracker:
         is_own_fault = passed_s > self._standstill_s or (gossip.is_cut_off and len(state.members) > PAIR)
         excused_s = passed_s if is_own_fault else 0.0
         self._excused_s += excused_s
-        members = ((it.node, it.session) for it in state.members.values())
-        self._heard_at = {who: min(at, self._heard_at.get(who, at) + excused_s) for who in members}
-        for node, found in gossip.member_observations().items():
-            if found.is_alive and node not in ignored and (node, found.session) in self._heard_at:
-                self._heard_at[node, found.session] = at
+
+        sessions = ((member.node, member.session) for member in state.members.values())
+        self._heard_at = {key: min(at, self._heard_at.get(key, at) + excused_s) for key in sessions}
+        for node, observation in gossip.member_observations().items():
+            if observation.is_alive and node not in ignored and (node, observation.session) in self._heard_at:
+                self._heard_at[node, observation.session] = at
 
     def stall_adjusted_now(self, at: float) -> float:
-        """`at`, or the time of the last update if this node has been stalled since and has yet to excuse that."""
+        """Return `at`, or the time of the last update if this node has been stalled since then."""
         return self._polled_at if self._polled_at is not None and at - self._polled_at > self._standstill_s else at
 
     def clock_excluding_outages(self, at: float) -> float:
-        """A time without the periods in which this node was stalled or cut off; for deadlines of other nodes."""
+        """Return `at` less the time that this node was stalled or cut off, for the deadlines of other nodes."""
         return at - self._excused_s
 
     def since_contact_s(self, node: str, session: int, at: float) -> float:
-        """Seconds since a member was heard; 0 for one that is new."""
+        """Return the seconds since a member was heard, or 0 for a new member."""
         return max(0.0, at - self._heard_at.get((node, session), at))
 
     def silent_longer_than(self, seconds: float, state: ClusterState, at: float) -> dict[str, float]:
-        """Members that have not been heard for more than `seconds`, and for how long."""
-        found = {it.node: self.since_contact_s(it.node, it.session, at) for it in state.members.values()}
-        return {node: ago_s for node, ago_s in found.items() if ago_s > seconds}
+        """Return the members that have been silent for more than `seconds`, with the length of their silence."""
+        silences_s = {
+            member.node: self.since_contact_s(member.node, member.session, at) for member in state.members.values()
+        }
+        return {node: ago_s for node, ago_s in silences_s.items() if ago_s > seconds}

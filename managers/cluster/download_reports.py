@@ -9,7 +9,7 @@ from pydantic import ConfigDict, Field
 from managers.state.printable_line import Line
 from managers.state.records.base import Count, Name, StateRecord, Time
 
-SENDERS_MAX = 4  # in a receipt; those that sent the most
+SENDERS_MAX = 4  # a receipt names this many senders, those that sent the most
 
 
 class PendingNetDownload(StateRecord):
@@ -32,7 +32,8 @@ class NetDownloadReceipt(StateRecord):
 
     strategy: Annotated[str, Field(pattern="^[a-z_]{1,20}$")]  # later versions may have others
     at: Time  # when the download was verified, by that node's clock
-    bytes_from: Annotated[dict[Name, Count], Field(max_length=SENDERS_MAX)]  # uncompressed, in the last attempt
+    # The uncompressed bytes from each sender in the last attempt.
+    bytes_from: Annotated[dict[Name, Count], Field(max_length=SENDERS_MAX)]
 
 
 Receipts = Mapping[str, NetDownloadReceipt]  # by digest

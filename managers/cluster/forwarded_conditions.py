@@ -23,7 +23,7 @@ OBSERVED_TYPES = frozenset({ConditionType.PATH_MTU_TOO_SMALL, ConditionType.GAME
 
 
 def select_forwarded(active: Iterable[Condition], node: str) -> tuple[Condition, ...]:
-    """The conditions of `node` that need attention and that the leader cannot see."""
+    """Select the conditions of `node` that need attention and that the leader cannot see."""
     own = (condition for condition in active if condition.node == node or condition.type in OBSERVED_TYPES)
     return pick_top_conditions(filter(_is_forwardable, own), FORWARDED_MAX)
 
@@ -31,7 +31,7 @@ def select_forwarded(active: Iterable[Condition], node: str) -> tuple[Condition,
 def collect_member_conditions(
     state: ClusterState, reports: Mapping[str, NodeReport], silent: Collection[str]
 ) -> Iterator[Condition]:
-    """The conditions in the latest heartbeats of live members.
+    """Yield the conditions in the latest heartbeats of live members.
 
     A member speaks only for itself. Guests are untrusted and replaceable, so their conditions are never critical.
     """

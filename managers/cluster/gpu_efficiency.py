@@ -24,13 +24,13 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member
 
-TARGET_SHARE = 0.8  # below it the bottleneck is named
+TARGET_SHARE = 0.8  # the bottleneck is named if the share is below this
 PERIOD_S = 1800.0
 POLL_S = 15.0
-GAP_MAX_S = 125.0  # between two polls; of a longer pause, as when the leader slept, nothing is known
-START_S = 900.0  # in which a new machine boots, installs, compiles and gets its first net
-WARN_AFTER_S = 300.0  # of each machine's time, beyond its start, before a low share is a problem
-COUNTED_S = 240.0  # for a finished game to be written and copied; the pause between a node's counts is added
+GAP_MAX_S = 125.0  # a longer gap between two polls, as when the leader slept, is not measured
+START_S = 900.0  # a new machine gets this long to boot, install, compile and fetch its first net
+WARN_AFTER_S = 300.0  # a low share needs attention only after this much time per GPU, not counting starts
+COUNTED_S = 240.0  # a finished game gets this long to be written and copied, plus the pause between a node's counts
 Key = TypeVar("Key")
 
 
@@ -39,7 +39,7 @@ class UsefulGpuWork:
     """What a running job computes."""
 
     selfplay_game: str | None  # None: training or evaluation
-    games_per_s: float = 0.0  # of selfplay, as the job reports it
+    games_per_s: float = 0.0  # the selfplay rate that the job reports
 
 
 @dataclass(slots=True)
@@ -48,7 +48,8 @@ class _IntervalGpuSeconds:
 
     began: float
     wasted: dict[WasteCause, float] = field(default_factory=lambda: defaultdict(float))
-    startup: dict[tuple[str, WasteCause], float] = field(default_factory=dict)  # of `wasted`: on new machines, by node
+    # The part of `wasted` on new machines, by node and cause.
+    startup: dict[tuple[str, WasteCause], float] = field(default_factory=dict)
     worked: dict[str | None, float] = field(default_factory=lambda: defaultdict(float))  # by selfplay_game
     worked_by_node: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     counted_s: float = 0.0
@@ -61,7 +62,7 @@ class RentedGpuEfficiencyMeter:
 
     def __init__(self) -> None:
         self._polled_at: float | None = None
-        self._elapsed_s = 0.0  # without gaps; all other times here are on this scale
+        self._elapsed_s = 0.0  # the measured time without gaps; the times below are on this scale
         self._intervals: deque[_IntervalGpuSeconds] = deque()
         self._rented_at: dict[str, float] = {}
         self._uncounted: dict[str, dict[str, UncountedGames]] = {}  # by node and configuration
@@ -82,31 +83,38 @@ class RentedGpuEfficiencyMeter:
         """
         if self._polled_at is not None and at - self._polled_at < POLL_S:
             return
+
+        # Begin a new interval, and drop those that have left the period.
         passed_s = 0.0 if self._polled_at is None or at - self._polled_at > GAP_MAX_S else at - self._polled_at
         self._intervals.append(_IntervalGpuSeconds(self._elapsed_s))
-        self._polled_at, self._elapsed_s = at, self._elapsed_s + passed_s
+        self._polled_at = at
+        self._elapsed_s += passed_s
         while self._intervals[0].began < self._elapsed_s - PERIOD_S:
             self._intervals.popleft()
+
         rented = [member for member in state.members.values() if member.is_rented]
         starting = [node for node in state.invitations if state.is_rented(node)]
         nodes = (*starting, *(member.node for member in rented))
         self._rented_at = {node: self._rented_at.get(node, self._elapsed_s) for node in nodes}
+
+        # Charge the time of each GPU to useful work or to a cause of waste.
         jobs = state.jobs.assigned_by_node()
-        all_gpus = len(starting)
+        gpu_count = len(starting)
         for node in starting:
             self._charge_gpu_time(state, node, WasteCause.STARTING, passed_s, passed_s)
         for member in rented:
             node = member.node
             gpus = max(1, member.gpus) if member.is_real else 1
-            all_gpus += gpus
+            gpu_count += gpus
             if node in withdrawn or node in silent:
                 cause = WasteCause.RETRACTED if node in withdrawn else WasteCause.SILENT
                 self._intervals[-1].wasted[cause] += gpus * passed_s
                 continue
             for use, share in classify_gpu_time(member, jobs.get(node, ()), reports.get(node)):
                 self._charge_gpu_time(state, node, use, share * gpus * passed_s, passed_s)
+
         self._update_backlogs(state, withdrawn)
-        self.efficiency = self._summarize(withdrawn, all_gpus)
+        self.efficiency = self._summarize(withdrawn, gpu_count)
 
     def _charge_gpu_time(
         self, state: ClusterState, node: str, use: WasteCause | UsefulGpuWork, gpu_s: float, passed_s: float
@@ -129,6 +137,8 @@ class RentedGpuEfficiencyMeter:
         interval = self._intervals[-1]
         now = self._elapsed_s
         pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)  # for each configuration of a node
+
+        # Games that wait to be counted. Those of a former member are overdue at once.
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node not in withdrawn}
         for node, backlogs in self._uncounted.items():
             due = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
@@ -136,6 +146,8 @@ class RentedGpuEfficiencyMeter:
                 interval.counted_s += backlog.pop_counted_gpu_s(_counted_games(state, node, game))
                 interval.uncounted_s += backlog.pop_overdue_gpu_s(due)
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
+
+        # Samples that wait to be trained on.
         for game, learner in state.learners.items():
             if game not in self._untrained:
                 self._untrained[game] = UntrainedSamples(learner)
@@ -149,41 +161,45 @@ class RentedGpuEfficiencyMeter:
             return None
         wasted = _sum_by_key((*wasted.items(), *self._wasted_work(worked, withdrawn)))
         useful_s = max(0.0, paid_s - sum(wasted.values()))
+
         # The start of a machine that is gone again is not excused, or machines could fail to start for ever
         starts = (pair for interval in self._intervals for pair in interval.startup.items())
         excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
         expected_s = paid_s - sum(excused.values())
         needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
+
         causes = sorted(wasted, key=lambda cause: -wasted[cause])
-        main = max(causes, key=lambda cause: wasted[cause] - excused[cause]) if needs_attention else causes[0]
+        main_cause = max(causes, key=lambda cause: wasted[cause] - excused[cause]) if needs_attention else causes[0]
         return GpuEfficiency(
             period_s=self._elapsed_s - self._intervals[0].began,
             gpu_hours=paid_s / 3600,
             share=useful_s / paid_s,
             wasted={cause.value: wasted[cause] / paid_s for cause in causes if wasted[cause] > 0},
-            bottleneck=main.value if useful_s < TARGET_SHARE * paid_s else None,
+            bottleneck=main_cause.value if useful_s < TARGET_SHARE * paid_s else None,
             needs_attention=needs_attention,
         )
 
     def _wasted_work(
         self, worked: Mapping[str | None, float], withdrawn: Collection[str]
     ) -> Iterable[tuple[WasteCause, float]]:
-        """The GPU seconds of jobs that the later stages lose, at the rates of the period."""
+        """Estimate the GPU seconds of running jobs that the later stages lose, at the loss rates of the period."""
         intervals = self._intervals
         retracted_s = sum(interval.worked_by_node.get(node, 0.0) for interval in intervals for node in withdrawn)
         yield WasteCause.RETRACTED, retracted_s
-        valid = 1 - _ratio(retracted_s, sum(worked.values()))
+
+        # Each stage loses a share of what the previous one has left: retraction, counting, then training.
+        valid_share = 1 - _ratio(retracted_s, sum(worked.values()))
         uncounted_s = sum(interval.uncounted_s for interval in intervals)
-        uncounted = _ratio(uncounted_s, uncounted_s + sum(interval.counted_s for interval in intervals))
+        uncounted_share = _ratio(uncounted_s, uncounted_s + sum(interval.counted_s for interval in intervals))
         for game, gpu_s in worked.items():
             if game is None:
                 continue
-            yield WasteCause.UNCOUNTED, gpu_s * valid * uncounted
+            yield WasteCause.UNCOUNTED, gpu_s * valid_share * uncounted_share
             outcomes = [interval.samples[game] for interval in intervals if game in interval.samples]
-            skipped = sum(each.skipped for each in outcomes)
-            overdue = sum(each.overdue for each in outcomes)
-            samples = skipped + overdue + sum(each.trained for each in outcomes)
-            counted_s = gpu_s * valid * (1 - uncounted)
+            skipped = sum(outcome.skipped for outcome in outcomes)
+            overdue = sum(outcome.overdue for outcome in outcomes)
+            samples = skipped + overdue + sum(outcome.trained for outcome in outcomes)
+            counted_s = gpu_s * valid_share * (1 - uncounted_share)
             yield WasteCause.TRAINING_BEHIND, counted_s * _ratio(skipped, samples)
             yield WasteCause.TRAINING_STALLED, counted_s * _ratio(overdue, samples)
 
@@ -201,29 +217,32 @@ def classify_gpu_time(
         cause = WasteCause.DOWNLOADING if any((job.id, job.fence) in progress for job in jobs) else WasteCause.IDLE
         yield WasteCause.DRAINING if member.draining else cause, 1.0
         return
-    used = _gpu_utilization(member, report)
+
+    used_share = _gpu_utilization(member, report)
     cores = sum(job.cores for job in started)
-    yield WasteCause.GPU_UNUSED, 1.0 - used
+    yield WasteCause.GPU_UNUSED, 1.0 - used_share
     for job in started:
-        gauge = progress[job.id, job.fence].gauge
-        games_per_s = 0.0 if gauge is None else gauge.per_s or 0.0
+        metrics = progress[job.id, job.fence].gauge
+        games_per_s = 0.0 if metrics is None else metrics.per_s or 0.0
         work = UsefulGpuWork(job.game, games_per_s) if job.kind == "selfplay" else UsefulGpuWork(None)
-        yield work, used * job.cores / cores
+        yield work, used_share * job.cores / cores
 
 
 def _gpu_utilization(member: Member, report: NodeReport) -> float:
-    """The share of a machine's GPUs that its jobs use; 1 for a machine that has none, or does not report them."""
+    """Return the share of a machine's GPUs that its jobs use. It is 1 if the machine has none or reports none."""
     if report.gpus is None:
         return 1.0
     devices = report.gpus.devices
     if not devices:
-        has_broken_driver = report.machine is not None and any(found.kind == "gpu" for found in report.machine.lacks)
+        has_broken_driver = report.machine is not None and any(
+            condition.kind == "gpu" for condition in report.machine.lacks
+        )
         return 0.0 if member.gpus or has_broken_driver else 1.0
     return sum(map(_device_utilization, devices)) / len(devices)
 
 
 def _device_utilization(device: GpuReport) -> float:
-    """A GPU always waits for its jobs at times, so its load matters only when it is mostly idle."""
+    """Return the used share of one GPU. Every GPU waits at times, so its load counts only if it is mostly idle."""
     if device.trouble or not device.jobs:
         return 0.0
     load = 1.0 if device.busy_percent is None else max(0.0, device.busy_percent / 100)

@@ -12,10 +12,10 @@ from managers.state.records.base import Count, Name, StateRecord
 from ringrift_core.config.version import full_version
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
-GPUS_MAX = 16  # of a node
-GPU_JOBS_MAX = 64  # that share one
+GPUS_MAX = 16  # a node reports at most this many GPUs
+GPU_JOBS_MAX = 64  # a node reports at most this many jobs per GPU
 CONDITIONS_MAX = 16
-UNREACHED_MAX = 64  # nodes that a node names because it cannot call them
+UNREACHED_MAX = 64  # a node names at most this many nodes that it cannot call
 FOR_S_MAX = 1e9
 CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbeat
     "heat": (ConditionType.OVERHEATING, ""),
@@ -27,7 +27,7 @@ CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbea
 }
 CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
 PROTOCOL = 2  # version of the protocol between nodes
-PROTOCOL_OLDEST = 2  # that is still understood
+PROTOCOL_OLDEST = 2  # the oldest protocol version that is still understood
 
 
 class NodeVersions(StateRecord):
@@ -52,7 +52,7 @@ class NodeResources(StateRecord):
     memory_bytes: int
     disk_free_bytes: int
     disk_bytes: int
-    gpus: int  # that work
+    gpus: int  # the number of working GPUs
     unfit: Line = ""  # why no job is started there
 
 
@@ -66,7 +66,7 @@ class GpuReport(StateRecord):
     memory_free_bytes: int | None
     busy_percent: float | None
     trouble: Line  # why it cannot be used
-    jobs: Annotated[tuple[Line, ...], Field(max_length=GPU_JOBS_MAX)] = ()  # that it was granted to
+    jobs: Annotated[tuple[Line, ...], Field(max_length=GPU_JOBS_MAX)] = ()  # the jobs that it was granted to
     celsius: float | None = None
     slowed_by_heat: bool | None = None
 
@@ -88,22 +88,24 @@ class MachineCondition(StateRecord):
 
     @classmethod
     def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
-        """The encoding of one of `LocalMachine.conditions`."""
+        """Encode one of `LocalMachine.conditions` for a heartbeat."""
         kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")  # a full disk has its forecast's kind
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
         return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
 
     def to_condition(self, now: float) -> Condition:
-        """The condition, with its remedy as part of the message."""
-        kind, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
-        return Condition(type=kind, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s))
+        """Decode the condition. Its remedy remains part of the message."""
+        condition_type, reason = CONDITION_TYPES.get(self.kind, (ConditionType.UNKNOWN, ""))
+        return Condition(
+            type=condition_type, reason=reason, message=self.text, value=self.value, since=max(0, now - self.for_s)
+        )
 
 
 class MachineReport(StateRecord):
     """A node's hardware, and the conditions that keep it from playing as much as it could."""
 
-    processor: Line = ""  # its model
-    cores: Count = 0  # all of the machine, whatever the node may use
+    processor: Line = ""  # the model name
+    cores: Count = 0  # all cores of the machine, including those that the node may not use
     boot_id: Annotated[str, Field(max_length=64)] = ""  # the same for all nodes on one machine; "": not known
     lacks: Annotated[tuple[MachineCondition, ...], Field(max_length=CONDITIONS_MAX)] = ()
     # nodes that it could not call several times in a row, and why

@@ -9,7 +9,7 @@ unknown.
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Literal, Protocol
 
@@ -20,10 +20,10 @@ from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError
 
-PROBE_S = 5.0  # for the response of another node
-PROBES_MAX = 16  # at the same time
-CHECKED_MAX = 1000  # nodes in one check of the whole cluster
-SILENT_MAX = 64  # silent nodes that are probed directly
+PROBE_S = 5.0  # how long to wait for the response of another node
+PROBES_MAX = 16  # at most this many probes run at the same time
+CHECKED_MAX = 1000  # a check of the whole cluster covers at most this many nodes
+SILENT_MAX = 64  # at most this many silent nodes are probed directly
 
 HealthStatus = Literal["healthy", "degraded", "unhealthy", "unknown"]
 WORST_FIRST: tuple[HealthStatus, ...] = ("unhealthy", "degraded", "unknown", "healthy")
@@ -37,7 +37,7 @@ class NodeProbe(Protocol):
     """Requests the health of other nodes."""
 
     async def health(self, node: str, timeout_s: float) -> Health:
-        """The health of a node; ProbeError when it cannot be reached or does not respond in time."""
+        """Request the health of a node. Raise ProbeError if it cannot be reached or does not respond in time."""
 
 
 class HealthCheckResult(StateRecord):
@@ -46,7 +46,7 @@ class HealthCheckResult(StateRecord):
     name: str
     status: HealthStatus
     reason: Line = ""
-    latency_ms: float = 0.0  # until it was known
+    latency_ms: float = 0.0  # how long the check took
 
 
 class NodeHealth(StateRecord):
@@ -81,7 +81,10 @@ class HealthCheckOrchestrator:
         *,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`own` and `members` return what is known now, `clock` gives unix seconds."""
+        """Set up the checks of the node named `node`.
+
+        `own` and `members` return what is currently known. `clock` returns unix seconds.
+        """
         self._node = node
         self._own = own
         self._members = members
@@ -92,7 +95,7 @@ class HealthCheckOrchestrator:
         self._probe_slots = asyncio.Semaphore(PROBES_MAX)
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
-        """The current health of a node. InvalidArgumentError if it is not a member."""
+        """Check the health of a node. Raise InvalidArgumentError if it is not a member."""
         if node_id == self._node:
             return self._combine_checks(node_id, check_local_health(self._own()))
         if node_id not in self._members():
@@ -101,18 +104,21 @@ class HealthCheckOrchestrator:
             return self._combine_checks(node_id, (await self._probe_node(node_id),))
 
     async def check_all(self) -> tuple[NodeHealth, ...]:
-        """The health of every member, by name; of a very large cluster the first CHECKED_MAX."""
+        """Check the health of the members in the order of their names, up to CHECKED_MAX of them."""
         return await self._check_nodes(sorted({self._node, *self._members()})[:CHECKED_MAX])
 
     async def probe_silent(self, silent: Collection[str]) -> dict[str, str]:
         """Probe nodes that send no heartbeats; the result distinguishes a dead node from a cut connection."""
-        found = await self._check_nodes(sorted(silent)[:SILENT_MAX])
-        return {it.node: "; ".join(check.reason for check in it.checks) or "it is responding" for it in found}
+        results = await self._check_nodes(sorted(silent)[:SILENT_MAX])
+        return {
+            health.node: "; ".join(check.reason for check in health.checks) or "it is responding" for health in results
+        }
 
     async def _check_nodes(self, names: Sequence[str]) -> tuple[NodeHealth, ...]:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._check_if_member(name)) for name in names]
-        return tuple(found for task in tasks if (found := task.result()) is not None)
+        results = (task.result() for task in tasks)
+        return tuple(health for health in results if health is not None)
 
     async def _check_if_member(self, name: str) -> NodeHealth | None:
         try:
@@ -123,6 +129,7 @@ class HealthCheckOrchestrator:
     async def _probe_node(self, node: str) -> HealthCheckResult:
         if not self._breaker.can_execute(node):
             return HealthCheckResult(name="probe", status="unknown", reason=self._skip_reason(node))
+
         started = self._monotonic()
         try:
             async with asyncio.timeout(PROBE_S):
@@ -137,44 +144,50 @@ class HealthCheckOrchestrator:
         return health_to_check("probe", response, self._elapsed_ms(started))
 
     def _skip_reason(self, node: str) -> str:
-        found = next((it for it in self._breaker.status() if it.target == node), None)
-        if found is None:
+        circuit = next((circuit for circuit in self._breaker.status() if circuit.target == node), None)
+        if circuit is None:
             return "not checked"
-        return f"next check in {found.retry_in_s:.0f} s: failed {found.failures} times, last error: {found.reason}"
+        return (
+            f"next check in {circuit.retry_in_s:.0f} s: failed {circuit.failures} times, last error: {circuit.reason}"
+        )
 
     def _elapsed_ms(self, started: float) -> float:
         return 1000 * (self._monotonic() - started)
 
     def _combine_checks(self, node: str, checks: tuple[HealthCheckResult, ...]) -> NodeHealth:
-        found = {check.status for check in checks}
-        worst = next(status for status in WORST_FIRST if status in found)
+        statuses = {check.status for check in checks}
+        worst = next(status for status in WORST_FIRST if status in statuses)
         reasons = tuple(f"{check.name}: {check.reason}" for check in checks if check.reason)
         return NodeHealth(node=node, status=worst, reasons=reasons, checks=checks, at=self._clock())
 
 
 def check_local_health(own: LocalHealthInputs) -> tuple[HealthCheckResult, ...]:
-    """This node's checks of its own services, machine and GPUs."""
+    """Check this node's own services, machine and GPUs."""
     services = health_to_check("services", own.health)
     resources = own.resources
     if resources is None:
         return services, HealthCheckResult(name="machine", status="unknown", reason="not checked yet")
     problems = {"machine": resources.unfit, "gpus": describe_gpu_problems(resources)}
-    statuses: Mapping[bool, HealthStatus] = {True: "degraded", False: "healthy"}
     checks = (
-        HealthCheckResult(name=name, status=statuses[bool(reason)], reason=reason) for name, reason in problems.items()
+        HealthCheckResult(name=name, status="degraded" if reason else "healthy", reason=reason)
+        for name, reason in problems.items()
     )
     return services, *checks
 
 
 def describe_gpu_problems(resources: ResourceSnapshot) -> str:
-    """What is wrong with the GPUs."""
+    """Describe what is wrong with the GPUs. The text is empty if they work."""
     broken = (f"GPU {gpu.index}: {gpu.trouble}" for gpu in resources.gpus.devices if gpu.trouble)
     return "; ".join(filter(None, (resources.gpus.trouble, *broken)))
 
 
 def health_to_check(name: str, health: Health, latency_ms: float = 0.0) -> HealthCheckResult:
-    """The response of `/health` as a check; a node that is halted works, but not on jobs."""
+    """Convert a response of `/health` to the result of a check. A halted node counts as degraded."""
     halted = ["halted"] if health.status == "halted" else []
     reasons = health.reasons or (*halted, *health.degraded)
-    status: HealthStatus = "unhealthy" if health.status == "failing" else "degraded" if reasons else "healthy"
+    status: HealthStatus = "healthy"
+    if health.status == "failing":
+        status = "unhealthy"
+    elif reasons:
+        status = "degraded"
     return HealthCheckResult(name=name, status=status, reason="; ".join(reasons), latency_ms=latency_ms)

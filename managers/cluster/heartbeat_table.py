@@ -39,12 +39,12 @@ from managers.state.records.members import MEMBERS_MAX, Member, describe_implaus
 
 LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
 FORGET_S = 60.0
-JOBS_MAX = 256  # that a node reports
+JOBS_MAX = 256  # a node reports at most this many jobs
 # Fields of a report that leaders may refuse: a node then leaves them out
 OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
 # Fields that releases up to 0.3 refuse: a node sends them once its leader has announced that it reads them
 EXTENDED_FIELDS = ("conditions", "unfit_reason")
-FORWARDED_MAX = 5  # conditions in a heartbeat
+FORWARDED_MAX = 5  # a heartbeat forwards at most this many conditions
 ACCUSED_MAX = 64
 CHAMPIONS_MAX = 64
 SECONDS_MAX = 1e6
@@ -57,7 +57,7 @@ class ReportedRunningJob(StateRecord):
 
     job: Name
     fence: Count
-    ahead: PendingChunks = ()  # of a gauntlet: chunks that it does not play now and will need
+    ahead: PendingChunks = ()  # the chunks that a gauntlet will need but is not playing now
     word: JobProgress = JobProgress()
 
 
@@ -70,10 +70,10 @@ class NodeReport(StateRecord):
     jobs: Annotated[tuple[ReportedRunningJob, ...], Field(max_length=JOBS_MAX)] = ()
     manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
     champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
-    round_trip_s: Seconds | None = None  # of its previous heartbeat
-    clock_ahead_s: Seconds | None = None  # by which its clock is ahead of the leader's, as that heartbeat showed
+    round_trip_s: Seconds | None = None  # the round trip of its previous heartbeat
+    clock_ahead_s: Seconds | None = None  # how far its clock was ahead of the leader's at the previous heartbeat
     gpus: NodeGpus | None = None  # None: not reported; see OPTIONAL_FIELDS
-    machine: MachineReport | None = None  # as for `gpus`
+    machine: MachineReport | None = None  # None: not reported
     # guests whose games failed this node's verification, and the fault (p2p/exchange/audits/verifying_fetcher.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
     conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
@@ -92,10 +92,11 @@ class HeartbeatRecord:
 class NodesSnapshot:
     """What is known of nodes at a moment, for rows of a status."""
 
-    reports: Mapping[str, NodeReport] = field(default_factory=dict)  # of this node and, while it leads, of the others
+    # This node's report and, while it leads, those of the others.
+    reports: Mapping[str, NodeReport] = field(default_factory=dict)
     unfit: Mapping[str, str] = field(default_factory=dict)
     heard_ago_s: Mapping[str, float] = field(default_factory=dict)  # seconds since each was heard
-    health: Mapping[str, str] = field(default_factory=dict)  # as each reports its own
+    health: Mapping[str, str] = field(default_factory=dict)  # the health that each node reports
     outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
     probed: Mapping[str, str] = field(default_factory=dict)  # how silent nodes respond to a direct probe
     unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
@@ -103,19 +104,19 @@ class NodesSnapshot:
     @cached_property
     def gpus(self) -> Mapping[str, NodeGpus]:
         """The GPUs of the nodes that report them."""
-        return {node: it.gpus for node, it in self.reports.items() if it.gpus is not None}
+        return {node: report.gpus for node, report in self.reports.items() if report.gpus is not None}
 
     @cached_property
     def machines(self) -> Mapping[str, MachineReport]:
         """The machines of the nodes that report them."""
-        return {node: it.machine for node, it in self.reports.items() if it.machine is not None}
+        return {node: report.machine for node, report in self.reports.items() if report.machine is not None}
 
 
 EMPTY_SNAPSHOT = NodesSnapshot()
 
 
 class DuplicateNodeDetector:
-    """Nodes that run twice, as their heartbeats show to the leader."""
+    """Detects from their heartbeats the nodes that run twice."""
 
     def __init__(self) -> None:
         # First and latest heartbeat of an earlier session, in monotonic seconds, by node and current session
@@ -123,10 +124,15 @@ class DuplicateNodeDetector:
 
     def record_heartbeat(self, member: Member, session: int, at: float) -> bool:
         """Record a member's heartbeat; return whether an earlier process is running alongside its sender."""
-        self._earlier = {who: it for who, it in self._earlier.items() if at - it[1] < FORGET_S}
+        self._earlier = {
+            key: (first_at, latest_at)
+            for key, (first_at, latest_at) in self._earlier.items()
+            if at - latest_at < FORGET_S
+        }
         if session < member.session:
-            who = member.node, member.session
-            self._earlier[who] = self._earlier.get(who, (at, at))[0], at
+            key = member.node, member.session
+            first_at, _ = self._earlier.get(key, (at, at))
+            self._earlier[key] = first_at, at
         return session == member.session and self.is_running_twice(member)
 
     def is_running_twice(self, member: Member) -> bool:
@@ -136,7 +142,7 @@ class DuplicateNodeDetector:
 
 
 class HeartbeatTable:
-    """The latest reports by node; as many as there may be members."""
+    """Holds the latest report of each node, for at most MEMBERS_MAX nodes."""
 
     def __init__(self) -> None:
         self._latest: dict[str, HeartbeatRecord] = {}
@@ -148,21 +154,21 @@ class HeartbeatTable:
         return MappingProxyType(self._latest)
 
     def heard(self, node: str, report: NodeReport, at: float) -> bool:
-        """Accept a report; False if its session has ended, or if there are too many nodes."""
-        known = self._latest.get(node)
-        if known is not None and known.report.session > report.session:
+        """Store a report. Return False instead if its session has ended or the table is full."""
+        previous = self._latest.get(node)
+        if previous is not None and previous.report.session > report.session:
             return False
-        if known is None and len(self._latest) >= MEMBERS_MAX:
+        if previous is None and len(self._latest) >= MEMBERS_MAX:
             return False
         self._latest[node] = HeartbeatRecord(report, at)
         return True
 
     def ahead(self, state: ClusterState) -> Mapping[str, PendingChunks]:
-        """The pending chunks that nodes report for their current gauntlets, by job."""
+        """Return the pending chunks that nodes report for their current gauntlets, by job."""
         return {job.id: running.ahead for job, running in self._reported_jobs(state) if job.kind == "gauntlet"}
 
     def words(self, state: ClusterState) -> Mapping[str, JobProgress]:
-        """The progress that nodes report for their current jobs, by job."""
+        """Return the progress that nodes report for their current jobs, by job."""
         return {job.id: running.word for job, running in self._reported_jobs(state)}
 
     def _reported_jobs(self, state: ClusterState) -> Iterator[tuple[Job, ReportedRunningJob]]:
@@ -173,26 +179,26 @@ class HeartbeatTable:
                     yield job, running
 
     def accused(self, state: ClusterState) -> dict[str, str]:
-        """The guests whose games failed verification on one of the cluster's own nodes, and why."""
+        """Return the guests whose games failed verification on one of the cluster's own nodes, and why."""
         return {
             guest: reason
-            for node, it in self._latest.items()
+            for node, heartbeat in self._latest.items()
             if not state.is_guest(node)
-            for guest, reason in it.report.accused.items()
+            for guest, reason in heartbeat.report.accused.items()
             if state.is_guest(guest)
         }
 
     def keep(self, members: Iterable[str]) -> None:
         """Drop the reports of all nodes but these."""
         kept = set(members)
-        self._latest = {node: it for node, it in self._latest.items() if node in kept}
+        self._latest = {node: heartbeat for node, heartbeat in self._latest.items() if node in kept}
 
     def unfit(self, state: ClusterState) -> Mapping[str, str]:
-        """Members that should get no jobs because of their records or reports, and why."""
+        """Return the members that should get no jobs because of their records or reports, with a message for each."""
         return {node: condition.summary for node, condition in self.unschedulable_nodes(state).items()}
 
     def unschedulable_nodes(self, state: ClusterState) -> dict[str, Condition]:
-        """As `unfit`, with conditions instead of messages."""
+        """Return the members that should get no jobs because of their records or reports, with a condition for each."""
         reasons = ((node, self._unschedulable_reason(member)) for node, member in state.members.items())
         return {node: condition for node, condition in reasons if condition}
 
@@ -201,6 +207,8 @@ class HeartbeatTable:
             return DUPLICATE_NODE
         if not member.is_real:
             return unschedulable_condition("ImplausibleRecord", describe_implausible_member(member))
+
+        # Until the current session has sent a heartbeat, the member's record gives its versions.
         heartbeat = self._latest.get(member.node)
         if heartbeat is not None and heartbeat.report.session == member.session:
             versions = heartbeat.report.versions
@@ -214,6 +222,7 @@ class HeartbeatTable:
             rules = member.rules
             reason = ""
             message = ""
+
         if protocol < PROTOCOL_OLDEST:
             detail = f"{protocol}, but the oldest supported version is {PROTOCOL_OLDEST}"
             return unschedulable_condition(PROTOCOL_TOO_OLD, detail, "update it")
@@ -224,14 +233,14 @@ class HeartbeatTable:
 
 
 def reported_capacities(reports: Mapping[str, NodeReport]) -> dict[str, ReportedCapacity]:
-    """What nodes have for jobs; a node that does not report its GPUs gives none to its jobs."""
+    """Return the capacity that each node has for jobs. A node that does not report its GPUs offers none."""
     return {
         node: ReportedCapacity(
-            memory_free_bytes=it.resources.memory_free_bytes,
-            gpus=0 if it.gpus is None else it.resources.gpus,
-            jobs=frozenset(running.job for running in it.jobs),
-            on_gpu=frozenset(job for device in (it.gpus.devices if it.gpus else ()) for job in device.jobs),
+            memory_free_bytes=report.resources.memory_free_bytes,
+            gpus=0 if report.gpus is None else report.resources.gpus,
+            jobs=frozenset(running.job for running in report.jobs),
+            on_gpu=frozenset(job for device in (report.gpus.devices if report.gpus else ()) for job in device.jobs),
         )
-        for node, it in reports.items()
-        if it.resources is not None
+        for node, report in reports.items()
+        if report.resources is not None
     }

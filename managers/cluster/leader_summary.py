@@ -14,7 +14,7 @@ from managers.state.records.base import Name, StateRecord
 
 NODES_MAX = 256
 JOBS_MAX = 100  # no status shows more
-# Entries about other nodes that all guests get together with one heartbeat each; either is at most 0.7 Mbit/s
+# Limits on the entries about other nodes in one round of responses to all guests. Each costs at most 0.7 Mbit/s.
 GUESTS_SILENT_MAX = 16_000
 GUESTS_UNFIT_MAX = 2_000
 Value = TypeVar("Value")
@@ -24,7 +24,7 @@ _Message = Annotated[str, Field(max_length=LINE_MAX)]
 
 
 class LeaderSummary(StateRecord):
-    """The cluster as its leader sees it; of too many nodes or jobs, only the first ones."""
+    """The cluster as its leader sees it. Long lists of nodes or jobs are truncated."""
 
     silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
@@ -51,7 +51,7 @@ def build_summary(
 
 
 def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: bool) -> LeaderSummary:
-    """The part of a summary that a node is sent in a cluster with so many members.
+    """Trim a summary to what `node` is sent in a cluster of `members` nodes.
 
     The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
     read, and fewer entries about others as the cluster grows: they know by gossip who is silent.

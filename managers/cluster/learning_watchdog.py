@@ -26,16 +26,16 @@ from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 
 JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs
-HANG_PERIODS = 8  # of `jobs.hang_seconds`, if that is longer
+HANG_PERIODS = 8  # the deadline is at least this many times `jobs.hang_seconds`
 GAMES_DEADLINE_S = 6 * 3600.0  # games are played in lockstep, so on a slow machine none ends for hours
-MEMORY_WAIT_S = 120.0  # for a machine with enough memory, which may be restarting
+MEMORY_WAIT_S = 120.0  # how long to wait for a machine with enough memory, which may be restarting
 PROMOTION_DEADLINE_S = 2 * 3600.0  # a small leader may have to download a large net and verify its gauntlet
 
 PROMOTION = DutySpec(
-    "promotion",
-    ConditionType.PROMOTION_STALLED,
-    "Promotion of {game}",
-    "A candidate is ready. See AUTO_PROMOTION and MODEL_SYNC in the leader's logs/coordination.log.",
+    name="promotion",
+    condition_type=ConditionType.PROMOTION_STALLED,
+    title="Promotion of {game}",
+    remedy="A candidate is ready. See AUTO_PROMOTION and MODEL_SYNC in the leader's logs/coordination.log.",
     is_cluster_wide=True,
 )
 MEMORY_REMEDY = "Free some memory, or add a machine that has more."
@@ -92,14 +92,17 @@ class _MonitoredGameDuty:
             self.duty.record_failure(describe_job_end_reason(job), remedy)
 
     def record_memory_wait(self, message: str, *, is_busy: bool) -> None:
-        """A job fits on no machine. If `is_busy`, other jobs may free their memory, so the full deadline applies."""
+        """Record that a job fits on no machine.
+
+        If `is_busy`, other jobs may free their memory, so the full deadline applies.
+        """
         self.is_blocked = False
         if self.duty.status.waiting_s >= (self.deadline_s if is_busy else MEMORY_WAIT_S):
             self.duty.record_failure(message, MEMORY_REMEDY)
 
 
 class LearningWatchdog:
-    """Call `update` every few seconds."""
+    """Maintains the four learning duties of each active game. Call `update` every few seconds."""
 
     def __init__(self, duties: DutyRegistry) -> None:
         self._registry = duties
@@ -109,7 +112,7 @@ class LearningWatchdog:
         self._counted_games: dict[str, int] = {}
 
     def update(self, snapshot: LearningWatchdogInputs | None) -> None:
-        """Record outcomes and progress; None: this node does not monitor the learning loop."""
+        """Record outcomes and progress. Pass None if this node does not monitor the learning loop."""
         self._set_monitored_games(() if snapshot is None else snapshot.settings.active_games)
         if snapshot is None:
             return
@@ -117,29 +120,35 @@ class LearningWatchdog:
         settings = snapshot.settings
         now = snapshot.now
         self._read_finished_jobs(state)
+
         jobs = [job for job in state.jobs.active.values() if job.kind != "selfplay"]
         running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
-        playing = {job.game for job in running if job.kind == "selfplay"}
+        playing_games = {job.game for job in running if job.kind == "selfplay"}
         training = TrainingCoordinator(settings)
         feedback = FeedbackLoopController(settings)
-        unevaluated = {payload.game for payload in feedback.decide(state, now).commands if payload.kind == "judge"}
+        games_to_evaluate = {
+            command.game for command in feedback.decide(state, now).commands if command.kind == "judge"
+        }
         for game in self._games:
-            self._update_selfplay_duty(snapshot, game, is_playing=game in playing, is_busy=_is_any_running(jobs))
+            self._update_selfplay_duty(snapshot, game, is_playing=game in playing_games, is_busy=_is_any_running(jobs))
             can_train = training.wait_reason(state, game, now) is None
             self._update_job_duty(snapshot, game, "training", jobs, is_due=can_train)
-            self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in unevaluated)
+            self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in games_to_evaluate)
             self._update_promotion_duty(snapshot, game)
+
         for wait in snapshot.dispatch_waits:
             if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
-                is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing))
+                is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing_games))
                 self._duties[DUTY_OF_JOB[wait.subject], wait.game].record_memory_wait(wait.message, is_busy=is_busy)
+
+        # Nothing is due during a halt, and deadlines pause while no job can run.
         for entry in self._duties.values():
             entry.is_pending &= state.halt is None
             entry.is_blocked |= not snapshot.can_run_jobs
 
     def _set_monitored_games(self, games: tuple[str, ...]) -> None:
         deadlines_s = {SELFPLAY: GAMES_DEADLINE_S, PROMOTION: PROMOTION_DEADLINE_S}
-        for game in set(games) ^ set(self._games):
+        for game in set(games) ^ set(self._games):  # the games that were added or removed
             self._last_finished = None
             self._counted_games.pop(game, None)
             for spec in (SELFPLAY, TRAINING, EVALUATION, PROMOTION):
@@ -166,32 +175,37 @@ class LearningWatchdog:
     ) -> None:
         entry = self._duties[SELFPLAY, game]
         total = snapshot.state.learner(game).total_data
+        # Newly counted games are a success. At the first poll, it is dated by the newest game.
         if game not in self._counted_games and total.games:
             entry.duty.record_success(min(total.newest_at, snapshot.now))
         elif total.games > self._counted_games.get(game, 0):
             entry.duty.record_success()
         self._counted_games[game] = total.games
+
         if entry.failed_job is not None and (entry.failed_job.ended_at or 0.0) < total.newest_at:
             entry.failed_job = None
         if not is_playing:  # one faulty machine among many does not stop selfplay
             entry.report_last_failure()
+
         scheduler = SelfplayScheduler(snapshot.settings)
         entry.is_pending = not scheduler.has_enough_bootstrap_games(snapshot.state, game, snapshot.now)
         entry.is_blocked = is_busy and not is_playing
 
     def _update_job_duty(
-        self, snapshot: LearningWatchdogInputs, game: str, kind: str, others: Sequence[Job], *, is_due: bool
+        self, snapshot: LearningWatchdogInputs, game: str, kind: str, active_jobs: Sequence[Job], *, is_due: bool
     ) -> None:
-        """Update the duty for a kind of job; `others` are all active jobs except selfplay."""
+        """Update the duty for a kind of job. `active_jobs` has the jobs of all games, except selfplay."""
         entry = self._duties[DUTY_OF_JOB[kind], game]
         hang_s = snapshot.settings.jobs.hang_seconds
-        jobs = [job for job in others if (job.game, job.kind) == (game, kind)]
+        jobs = [job for job in active_jobs if (job.game, job.kind) == (game, kind)]
         if kind == "gauntlet" and snapshot.settings.promotion.skip_gauntlet:
             entry.failed_job = None  # no gauntlet will follow
         entry.report_last_failure()
         entry.deadline_s = max(JOB_DEADLINE_S, HANG_PERIODS * hang_s)
         entry.is_pending = is_due or bool(jobs) or entry.failed_job is not None
-        entry.is_blocked = {job.status for job in jobs} == {JobStatus.QUEUED} and _is_any_running(others)
+        entry.is_blocked = {job.status for job in jobs} == {JobStatus.QUEUED} and _is_any_running(active_jobs)
+
+        # A changed progress text restarts the deadline.
         entry.progress = {job.id: entry.progress.get(job.id, "") for job in jobs}
         for job in jobs:
             report = snapshot.progress.get(job.id)
@@ -210,12 +224,14 @@ class LearningWatchdog:
         learner = snapshot.state.learner(game)
         if learner.current_reign is not None:
             entry.duty.record_success(learner.current_reign.at)
+
         waits = [wait for wait in snapshot.promotion_waits or () if wait.game == game]
         policy = snapshot.settings.promotion
         is_limited = not policy.auto_promote or policy.max_promotions_per_day is not None
         is_declined = is_limited and any(wait.type is ConditionType.WORK_STUCK for wait in waits)
         if waits:
             entry.duty.record_failure(waits[0].message)
+
         if policy.skip_gauntlet:
             net = newest_candidate(learner)
             has_net = net is not None and net.status is NetStatus.UNJUDGED and net.sha256 not in learner.blocked

@@ -11,7 +11,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 
-OUTDATED_S = 3600.0  # for how long a refused node is reported; most exit at their first refusal
+OUTDATED_S = 3600.0  # a refused node is reported for this long; most exit at their first refusal
 NAMED_MAX = 8
 TOO_OLD = "its release is too old for the cluster's state schema: upgrade RingRift there"
 
@@ -25,31 +25,31 @@ class SchemaReport(NamedTuple):
 
 
 class PeerSchemaTracker:
-    """The latest report of each node."""
+    """Holds the latest schema report of each node."""
 
     def __init__(self) -> None:
         self._reports: dict[str, SchemaReport] = {}
 
     def record(self, state: ClusterState, node: str, schema: int, at: float) -> None:
         """Record what a node supports."""
-        self._reports.pop(node, None)
+        self._reports.pop(node, None)  # keeps the reports ordered by age, for the eviction below
         self._reports[node] = SchemaReport(schema, _current_session(state, node), at)
         if len(self._reports) > MEMBERS_MAX:
             del self._reports[next(iter(self._reports))]
 
     def newest_supported(self, state: ClusterState, node: str, since: float) -> int | None:
-        """What a node supports; None without a report from its current session after the time `since`."""
+        """Return the newest schema that a node supports, or None unless its current session reported after `since`."""
         report = self._reports.get(node)
         if report is None or report.at < since or report.session != _current_session(state, node):
             return None
         return report.schema
 
     def by_member(self, state: ClusterState) -> dict[str, int]:
-        """What each member supports, for those that have reported it in their current session."""
+        """Return the newest supported schema of each member that has reported it in its current session."""
         return {
-            node: report.schema
+            node: self._reports[node].schema
             for node, member in state.members.items()
-            if (report := self._reports.get(node)) is not None and report.session == member.session
+            if node in self._reports and self._reports[node].session == member.session
         }
 
     def can_finalize(self, state: ClusterState, own_node: str, since: float) -> bool:
@@ -60,13 +60,13 @@ class PeerSchemaTracker:
         return all((self.newest_supported(state, node, since) or 0) >= SCHEMA_NEWEST for node in others)
 
     def outdated_nodes(self, state: ClusterState, at: float) -> list[str]:
-        """The nodes, members or not, that are too old for the cluster's schema."""
+        """List the nodes, members or not, that are too old for the cluster's schema."""
         needed = state.schema_version
         too_old = (node for node, report in self._reports.items() if report.schema < needed)
         return sorted(node for node in too_old if self.newest_supported(state, node, at - OUTDATED_S) is not None)
 
     def outdated_node_conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:
-        """The first outdated nodes, for `/advice`."""
+        """Yield a condition for each of the first NAMED_MAX outdated nodes."""
         for node in self.outdated_nodes(state, at)[:NAMED_MAX]:
             text = f"the node {node} is too old for this cluster, which uses state schema {state.schema_version}"
             remedy = f"upgrade RingRift on {node} and restart it with the same data folder"

@@ -11,7 +11,7 @@ from managers.state.cluster_state import ClusterState
 
 
 class Reachability:
-    """The other members as of the latest `update`; one that was neither heard nor missed yet is in no set."""
+    """Sorts the other members into reachable and unreachable. One that was not yet heard or missed is neither."""
 
     def __init__(self, node: str, membership: Membership) -> None:
         self._node = node
@@ -19,7 +19,7 @@ class Reachability:
         self._suspected_at: dict[str, float] = {}
         self.reachable: set[str] = set()
         self.unreachable: set[str] = set()
-        self.stopped: set[str] = set()  # announced their shutdown
+        self.stopped: set[str] = set()  # members that announced their shutdown
 
     def update(
         self, state: ClusterState, at: float, lease_s: float, *, is_leader: bool, disconnected: Collection[str] = ()
@@ -38,14 +38,20 @@ class Reachability:
         alive = {node for node, observation in observed.items() if observation.is_alive}
         self._suspected_at = {node: self._suspected_at.get(node, at) for node in observed.keys() - alive}
         self.stopped = {node for node in self._suspected_at if observed[node].has_left}
+
+        # A recent heartbeat outweighs an earlier suspicion.
         reporting = {
             node
             for node, heartbeat in membership.sightings.latest.items()
             if heartbeat.at > max(at - lease_s, self._suspected_at.get(node, at - lease_s))
         }
-        missing = {*self._suspected_at, *membership.silent_nodes_s(state, membership.stall_adjusted_now(at))} - alive
+
+        silent = membership.silent_nodes_s(state, membership.stall_adjusted_now(at))
+        missing = {*self._suspected_at, *silent} - alive
         if membership.gossip.is_cut_off:  # gossip probes only neighbours, so its view of the rest is out of date
-            missing |= (others - alive) | (others & membership.sightings.latest.keys() if is_leader else set())
+            missing |= others - alive
+            if is_leader:
+                missing |= others & membership.sightings.latest.keys()
             missing |= others.intersection(disconnected)
         self.unreachable = missing - reporting
         self.reachable = (alive | reporting) - self.unreachable

@@ -56,12 +56,12 @@ class OwnMemberFields:
 
 
 def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
-    """The command that begins a session; measures the machine, so not for the event loop's thread."""
+    """Build the command that begins a session. It measures the machine, so call it in a thread."""
     node = settings.node
-    measured = resources.measure()
+    snapshot = resources.measure()
     cores = (node.cores or usable_cores()) if node.runs_jobs else 0
-    gpus = measured.gpus.usable if cores else 0
-    return Join(node=node.node_id, cores=cores, gpus=gpus, memory_bytes=measured.memory_bytes, **asdict(own))
+    gpus = snapshot.gpus.usable if cores else 0
+    return Join(node=node.node_id, cores=cores, gpus=gpus, memory_bytes=snapshot.memory_bytes, **asdict(own))
 
 
 def build_node_report(
@@ -72,19 +72,22 @@ def build_node_report(
     champions: Mapping[str, str],
     breaker: CircuitBreaker,
 ) -> NodeReport:
-    """The report as of now; `champions` are those that are installed, `breaker` is that of calls to other nodes."""
+    """Build the report for a heartbeat.
+
+    `champions` has the installed champions by game. `breaker` is the circuit breaker of calls to other nodes.
+    """
     usage = machine.resources
     unfit = machine.unfit_message
-    gpus = build_gpu_reports(usage, {name: it.gpus for name, it in jobs.running.items()})
+    gpus = build_gpu_reports(usage, {name: running.gpus for name, running in jobs.running.items()})
     return NodeReport(
         session=session,
         versions=OWN_VERSIONS,
         resources=None if usage is None else summarize_resources(usage, unfit, jobs.gpus.usable_gpu_count),
         jobs=tuple(
             ReportedRunningJob(
-                job=name, fence=it.job.fence, ahead=parse_pending_chunks(it.progress), word=progress[name]
+                job=name, fence=running.job.fence, ahead=parse_pending_chunks(running.progress), word=progress[name]
             )
-            for name, it in islice(jobs.running.items(), JOBS_MAX)
+            for name, running in islice(jobs.running.items(), JOBS_MAX)
         ),
         champions=dict(champions),
         gpus=NodeGpus(devices=gpus, astray=one_line(jobs.device_mismatch)),
@@ -96,7 +99,7 @@ def build_node_report(
 def build_gpu_reports(
     measured: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]
 ) -> tuple[GpuReport, ...]:
-    """The GPUs of a node with the jobs that they were `granted` to, by job."""
+    """Report each GPU of a node with its jobs. `granted` has the GPU indices of each job."""
     jobs: dict[int, list[str]] = {}
     for name, gpus in granted.items():
         for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
@@ -112,7 +115,10 @@ def build_gpu_reports(
 
 
 def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None = None) -> NodeResources:
-    """Summarize a measurement of the machine; `unfit` says why it runs no jobs, `gpus` how many jobs can use."""
+    """Summarize a measurement of the machine.
+
+    `unfit` says why it runs no jobs. If `gpus` is given, it replaces the measured number of usable GPUs.
+    """
     return NodeResources(
         cpu_percent=measured.cpu_percent,
         memory_free_bytes=measured.memory_free_bytes,
@@ -125,11 +131,11 @@ def summarize_resources(measured: ResourceSnapshot, unfit: str, gpus: int | None
 
 
 def _build_machine_report(machine: LocalMachine, breaker: CircuitBreaker) -> MachineReport:
-    """The machine's hardware and conditions, and which nodes it could not call several times in a row."""
-    failing = (it for it in breaker.status() if it.circuit is CircuitState.OPEN)
-    unreached = {it.target: it.reason for it in islice(failing, UNREACHED_MAX)}
-    measured = machine.resources
-    if measured is None:
+    """Report the machine's hardware and conditions, and the nodes that it failed to call several times in a row."""
+    failing = (status for status in breaker.status() if status.circuit is CircuitState.OPEN)
+    unreached = {status.target: status.reason for status in islice(failing, UNREACHED_MAX)}
+    snapshot = machine.resources
+    if snapshot is None:
         return MachineReport(unreached=unreached)
     conditions = tuple(MachineCondition.from_condition(condition, wall_time()) for condition in machine.conditions)
-    return MachineReport(**asdict(measured.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)
+    return MachineReport(**asdict(snapshot.hardware), lacks=conditions[:CONDITIONS_MAX], unreached=unreached)

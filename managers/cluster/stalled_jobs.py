@@ -20,11 +20,11 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import is_size_contest
 from ringrift_core.backoff import backoff_s
 
-HANG_PERIODS = 4  # of `jobs.hang_seconds`, without activity or without a training step
-STALL_MIN_S = 1200.0  # however short that setting is here: other nodes have their own
-GAMES_FACTOR = 18  # as much longer for games: they are played in lockstep, so on a slow machine none ends for hours
-LAST_STEPS_SHARE = 0.95  # of a training run; its very last step may not be reported
-PAUSE_FACTOR = 4  # of the longest pause after which a job has advanced again
+HANG_PERIODS = 4  # a job is stalled after this many times `jobs.hang_seconds` without activity or a training step
+STALL_MIN_S = 1200.0  # the shortest deadline, because other nodes may have a longer `jobs.hang_seconds`
+GAMES_FACTOR = 18  # games get this many times longer: in lockstep on a slow machine, none ends for hours
+LAST_STEPS_SHARE = 0.95  # a run's steps count as done from this share on; its very last step may not be reported
+PAUSE_FACTOR = 4  # a job may pause this many times longer than the longest pause that it has recovered from
 
 
 @dataclass(slots=True)
@@ -33,7 +33,7 @@ class _AttemptProgress:
 
     reported_at: float
     advanced_at: float
-    text: str = ""  # its progress then
+    text: str = ""  # its progress text at `advanced_at`
     pause_max_s: float = 0.0
 
 
@@ -44,7 +44,7 @@ class StalledJobReaper:
         self._settings = settings
         self._epoch = 0
         self._attempts: dict[tuple[str, int], _AttemptProgress] = {}  # by job and fence
-        self._stalls = Counter[str]()  # by job
+        self._stalls = Counter[str]()  # how often each job was taken back for lack of progress
         self._penalties: dict[str, NodeAssignmentBackoff] = {}
 
     @property
@@ -58,43 +58,51 @@ class StalledJobReaper:
     def decide(
         self, state: ClusterState, progress: Mapping[str, JobProgress], reporting: Collection[str], at: float
     ) -> Decision:
-        """Requeue stalled jobs. `progress` has the jobs that nodes name; `reporting` nodes have a recent heartbeat."""
-        known = self._attempts if state.epoch == self._epoch else {}  # another leader got the heartbeats meanwhile
+        """Requeue stalled jobs, and penalize their nodes.
+
+        `progress` has the jobs that heartbeats name. `reporting` has the nodes with a recent heartbeat.
+        """
+        # After a change of epoch, another leader may have received the heartbeats.
+        previous_attempts = self._attempts if state.epoch == self._epoch else {}
         self._attempts = {}
         self._epoch = state.epoch
         if state.halt is not None:
             return Decision()
+
         self._stalls = Counter({job: count for job, count in self._stalls.items() if job in state.jobs.active})
-        releases = list[RequeueJob]()
+        requeues = list[RequeueJob]()
         for node, jobs in state.jobs.assigned_by_node().items():
-            before = len(releases)
+            count_before = len(requeues)
             is_guest = state.is_guest(node)
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
                     continue  # a heartbeat cannot list more jobs
-                attempt = self._attempts[job.id, job.fence] = known.get((job.id, job.fence)) or _AttemptProgress(at, at)
+                attempt = previous_attempts.get((job.id, job.fence)) or _AttemptProgress(reported_at=at, advanced_at=at)
+                self._attempts[job.id, job.fence] = attempt
                 if job.id in progress or node not in reporting:
                     attempt.reported_at = at
                 if reason := self._update_and_check_stall(job, attempt, progress.get(job.id), at, is_guest=is_guest):
-                    releases.append(RequeueJob(job=job.id, fence=job.fence, reason=reason))
-            if len(releases) > before and node not in self.penalized_nodes(at):
+                    requeues.append(RequeueJob(job=job.id, fence=job.fence, reason=reason))
+            if len(requeues) > count_before and node not in self.penalized_nodes(at):
                 self._penalties[node] = extend_penalty(self._penalties.get(node), at)
-        return Decision(tuple(releases))
+        return Decision(tuple(requeues))
 
     def _update_and_check_stall(
         self, job: Job, attempt: _AttemptProgress, progress: JobProgress | None, at: float, *, is_guest: bool
     ) -> str:
-        """Record a job's progress; returns why the job is taken back, "" if it is not."""
+        """Record a job's progress. Return why the job must be taken back, or "" if it may continue."""
         if at - attempt.reported_at > self._unreported_limit_s:
             return f"{job.node} started the job but stopped reporting it"
         if progress is not None and (progress.silent_s or 0.0) > self._stall_limit_s:
             return f"the job showed no activity on {job.node} for {progress.silent_s:.0f} s"
+
         paused_s = at - attempt.advanced_at
         if progress is not None and progress.progress != attempt.text:
             attempt.text = progress.progress
             attempt.advanced_at = at
             attempt.pause_max_s = max(attempt.pause_max_s, paused_s)
             return ""
+
         factor = GAMES_FACTOR if is_progress_in_games(job, progress) else 1
         limit_s = backoff_s(self._stall_limit_s * factor, self._stalls[job.id])
         if paused_s <= max(limit_s, PAUSE_FACTOR * attempt.pause_max_s) or not is_guest:
@@ -103,7 +111,7 @@ class StalledJobReaper:
         return f"the job made no progress on {job.node} for {paused_s:.0f} s"
 
     def penalized_nodes(self, at: float) -> Mapping[str, str]:
-        """The nodes that get no jobs now because one has stalled there."""
+        """Return the nodes that get no jobs now because a job has stalled there, with a message for each."""
         return {
             node: f"a job stalled there and was requeued; it will get another job in {penalty.until - at:.0f} s"
             for node, penalty in self._penalties.items()

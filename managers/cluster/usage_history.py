@@ -19,9 +19,9 @@ from managers.machine.node_store import ResourceSample
 
 WIDTH = len(RESOURCES)  # bytes of a packed sample
 MINUTES_KEPT = 24 * 60
-UNKNOWN = 255  # in place of a percentage
+UNKNOWN = 255  # the byte for a percentage that was not measured
 GAP = bytes([UNKNOWN]) * WIDTH
-CLUSTER = ""  # in place of a node's name: the mean of all machines
+CLUSTER = ""  # the name of the series with the mean of all machines
 
 Timeline = Sequence[tuple[float, bytes]]  # unix seconds and a packed sample, the oldest first
 
@@ -30,55 +30,59 @@ class UsageHistory:
     """The last day of each member, with the latest measurement of each minute."""
 
     def __init__(self) -> None:
-        self._minute = 0  # of the last sample of every series
+        self._minute = 0  # the minute at which all series end
         self._series: dict[str, bytes] = {}
 
     def record(self, now: float, samples: Mapping[str, bytes], members: Collection[str]) -> None:
         """Record the packed samples of the nodes that are reporting; former members are forgotten."""
         minute = max(self._minute, int(now // MINUTE_S))
+
+        # Extend every series to the present minute, then overwrite that minute with the new sample.
         padding = GAP * min(MINUTES_KEPT, minute - self._minute)
         series = {
             node: (packed + padding)[-WIDTH * MINUTES_KEPT :]
             for node, packed in self._series.items()
             if node in members or node == CLUSTER
         }
-        for node, sample in ({**samples, CLUSTER: average_samples(samples.values())} if samples else {}).items():
+        latest = {**samples, CLUSTER: average_samples(samples.values())} if samples else {}
+        for node, sample in latest.items():
             series[node] = series.get(node, GAP)[:-WIDTH] + sample
         self._minute = minute
         self._series = series
 
     def timeline(self, node: str, since: float) -> Timeline:
-        """The samples of a node, or of CLUSTER."""
+        """Return the samples of a node, or of CLUSTER, from the time `since` on."""
         packed = self._series.get(node, b"")
-        first = self._minute + 1 - len(packed) // WIDTH
-        samples = (((first + at // WIDTH) * MINUTE_S, packed[at : at + WIDTH]) for at in range(0, len(packed), WIDTH))
-        return [(at, sample) for at, sample in samples if at >= since and sample != GAP]
+        first_minute = self._minute + 1 - len(packed) // WIDTH
+        samples = (packed[offset : offset + WIDTH] for offset in range(0, len(packed), WIDTH))
+        timeline = ((minute * MINUTE_S, sample) for minute, sample in enumerate(samples, first_minute))
+        return [(at, sample) for at, sample in timeline if at >= since and sample != GAP]
 
     def recent_minutes(self, node: str, minutes: int) -> dict[str, list[int | None]]:
-        """A value for each of the last minutes, by resource; resources without any are left out."""
+        """Return a value for each of the last minutes, by resource. Resources that were never measured are left out."""
         packed = self._series.get(node, b"")[-WIDTH * minutes :]
         columns = {name: packed[index::WIDTH] for index, name in enumerate(RESOURCES)}
         return {name: list(map(_decode_percent, column)) for name, column in columns.items() if column.strip(GAP)}
 
 
 def pack_heartbeat_usage(resources: NodeResources, gpus: Iterable[GpuReport]) -> bytes:
-    """The sample in a heartbeat."""
+    """Pack the usage that a heartbeat reports into a sample."""
     loads = [gpu.busy_percent for gpu in gpus if gpu.busy_percent is not None and not gpu.trouble]
     return _pack_sample(resources, resources, sum(loads) / len(loads) if loads else None)
 
 
 def pack_stored_samples(samples: Iterable[ResourceSample], totals: NodeResources) -> Timeline:
-    """The samples that a node has stored about itself; they lack the size of its memory and disk."""
+    """Pack the samples that a node has stored about itself. `totals` supplies the size of its memory and disk."""
     return [(sample.at, _pack_sample(sample, totals, sample.gpu_busy_percent)) for sample in samples]
 
 
 def unpack_sample(sample: bytes) -> MachineUsage:
-    """The percentages of a packed sample."""
+    """Unpack a sample into percentages."""
     return MachineUsage(**dict(zip(RESOURCES, map(_decode_percent, sample), strict=True)))
 
 
 def average_samples(samples: Iterable[bytes]) -> bytes:
-    """The mean of each resource, over the samples that have it."""
+    """Average packed samples per resource, ignoring unknown values."""
     packed = b"".join(samples)
     columns = (packed[index::WIDTH].replace(GAP[:1], b"") for index in range(WIDTH))
     return bytes(round(sum(column) / len(column)) if column else UNKNOWN for column in columns)
@@ -88,7 +92,8 @@ def downsample(timeline: Timeline) -> UsageSeries:
     """Average neighbouring samples until a chart can show them all."""
     if not timeline:
         return UsageSeries()
-    step_s = MINUTE_S * (1 + int((timeline[-1][0] - timeline[0][0]) // (MINUTE_S * POINTS_MAX)))
+    span_s = timeline[-1][0] - timeline[0][0]
+    step_s = MINUTE_S * (1 + int(span_s // (MINUTE_S * POINTS_MAX)))
     buckets = defaultdict[float, list[bytes]](list)
     for at, sample in timeline:
         buckets[at // step_s * step_s].append(sample)

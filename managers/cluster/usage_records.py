@@ -9,7 +9,7 @@ from managers.state.records.base import StateRecord, Time
 
 RESOURCES = ("cpu", "memory", "disk", "gpu")
 MINUTE_S = 60
-POINTS_MAX = 360  # of a chart
+POINTS_MAX = 360  # a chart has at most this many points
 Percent = Annotated[int, Field(ge=0, le=100)] | None
 
 
@@ -31,9 +31,9 @@ class WasteCause(StrEnum):
 class GpuEfficiency(StateRecord):
     """What became of the GPU time of rented machines recently; a machine without a known GPU counts as one."""
 
-    period_s: float  # that was measured
-    gpu_hours: float  # paid for in that period
-    share: float  # that reached training, 0 to 1
+    period_s: float  # the length of the measured period
+    gpu_hours: float  # the GPU time that was paid for in the period
+    share: float  # the share that reached training, 0 to 1
     wasted: dict[str, float]  # the rest by WasteCause, the largest first
     bottleneck: str | None  # the main cause; None unless the share is below TARGET_SHARE
     needs_attention: bool  # the share is low, machines are still rented, and a normal start does not explain it

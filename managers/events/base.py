@@ -15,10 +15,10 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.result_files import GameName, Label
 from ringrift_core.game.config_key import ConfigKey
 
-ENTRIES_MAX = 100  # in a mapping that an event contains
+ENTRIES_MAX = 100  # a mapping in an event has at most this many entries
 CUSTOM = "custom."  # prefix of the event types that users define
 CUSTOM_NAME = re.compile("[A-Z][A-Z0-9_]{0,63}")
-TYPO_SIMILARITY = 0.9  # to a built-in name, from which an attribute counts as mistyped
+TYPO_SIMILARITY = 0.9  # an attribute that is this similar to a built-in name counts as mistyped
 Count = Annotated[int, Field(ge=0)]
 Positive = Annotated[int, Field(ge=1)]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -118,12 +118,15 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
 
     @classmethod
     def of(cls, name: str) -> "DataEventType":
-        """Look up a name, alias or dotted topic (training.completed); InvalidArgumentError suggests similar names."""
+        """Look up a name, an alias or a dotted topic such as `training.completed`.
+
+        An unknown name raises an InvalidArgumentError that suggests similar ones.
+        """
         key = name[:50].replace(".", "_").upper()
         if key in cls.__members__:
             return cls.__members__[key]
-        near = get_close_matches(key, cls.__members__, n=3)
-        hint = f"did you mean {' or '.join(near)}?" if near else "docs/reference/events.md lists them"
+        similar_names = get_close_matches(key, cls.__members__, n=3)
+        hint = f"did you mean {' or '.join(similar_names)}?" if similar_names else "docs/reference/events.md lists them"
         raise InvalidArgumentError(f"unknown event {name[:100]!r}; {hint} (your own events begin with '{CUSTOM}')")
 
 
@@ -164,7 +167,7 @@ class Event(BaseModel):
         return self.model_dump(mode="json", exclude=set(Event.model_fields), exclude_none=True)
 
     def as_json(self) -> dict[str, Any]:
-        """The event as `/status` and `/events` show it."""
+        """Return the event as `/status` and `/events` show it."""
         return {
             "type": self.type.value,
             "timestamp": self.at,
@@ -207,6 +210,7 @@ class GameConfigEvent(Event):
         data = dict(data)
         if "config" in data and "config_key" not in data:
             data["config_key"] = data.pop("config")
+
         try:
             key = ConfigKey.parse(str(data.get("config_key")))
         except RulesError:
@@ -230,7 +234,7 @@ class CustomEvent(Event):
 
     @property
     def type(self) -> CustomEventType:  # type: ignore[override]
-        """Its type."""
+        """The user-defined type of the event."""
         return CustomEventType(self.type_name)
 
     @property
@@ -240,7 +244,7 @@ class CustomEvent(Event):
 
 
 def parse_event_type(name: str) -> EventType:
-    """Look up a built-in or custom event type; InvalidArgumentError for any other name."""
+    """Look up a built-in or custom event type. Raise InvalidArgumentError for any other name."""
     if not name.lower().startswith(CUSTOM):
         return DataEventType.of(name)
     own_name = name[len(CUSTOM) :].replace(".", "_").upper()
@@ -256,11 +260,12 @@ def invalid_event_error(name: str, error: ValidationError) -> RulesError:
     first = error.errors(include_url=False, include_input=False)[0]
     field_path = ".".join(map(str, first["loc"]))
     message = first["msg"].removeprefix("Value error, ")
-    return InvalidArgumentError(f"{name}: {f'{field_path}: ' if field_path else ''}{message}"[:500])
+    location = f"{name}: {field_path}" if field_path else name
+    return InvalidArgumentError(f"{location}: {message}"[:500])
 
 
 def encode_custom_payload(name: str, payload: Mapping[str, object]) -> str:
-    """The payload of a custom event as JSON; InvalidArgumentError unless every node and dashboard can show it."""
+    """Encode the payload of a custom event as JSON. Raise InvalidArgumentError unless every dashboard can show it."""
     try:
         _validate_payload(dict(payload), DEPTH_MAX)
         text = json.dumps(dict(payload), allow_nan=False, ensure_ascii=False)

@@ -430,16 +430,17 @@ class ConditionEvent(Event):
 
     @staticmethod
     def build_payload(condition: Condition) -> dict[str, object]:
-        """The fields that come from a condition."""
+        """Convert a condition to the fields of an event."""
         values = condition.model_dump(mode="json")
         return {field: values[name] or None for field, name in _CONDITION_FIELDS.items()}
 
     def to_condition(self) -> Condition:
-        """The condition that the event is about."""
-        values = {name: value for field, name in _CONDITION_FIELDS.items() if (value := getattr(self, field))}
+        """Rebuild the condition that the event is about."""
+        values = {name: getattr(self, field) for field, name in _CONDITION_FIELDS.items() if getattr(self, field)}
         return Condition.model_validate({"message": "", **values})
 
 
+# Maps each field of a ConditionEvent to the field of the Condition.
 _CONDITION_FIELDS = {"condition": "type", "node_id": "node", "config_key": "game"} | {
     name: name for name in ("severity", "reason", "message", "detail", "remedy", "subject", "since")
 }
@@ -481,41 +482,67 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
     {
         kind.type: kind
         for kind in (
-            *(WorkQueued, WorkClaimed, WorkStarted, WorkCompleted, WorkFailed, WorkLost, WorkCancelled),
-            *(SelfplayComplete, TrainingThresholdReached, TrainingStarted, TrainingProgress, TrainingCompleted),
-            *(TrainingFailed, EvaluationStarted, EvaluationProgress, EvaluationCompleted, SelfplayNetChanged),
-            *(ModelPromoted, ModelPromotionFailed, ModelRolledBack, RegressionDetected, EloUpdated),
+            WorkQueued,
+            WorkClaimed,
+            WorkStarted,
+            WorkCompleted,
+            WorkFailed,
+            WorkLost,
+            WorkCancelled,
+            SelfplayComplete,
+            TrainingThresholdReached,
+            TrainingStarted,
+            TrainingProgress,
+            TrainingCompleted,
+            TrainingFailed,
+            EvaluationStarted,
+            EvaluationProgress,
+            EvaluationCompleted,
+            SelfplayNetChanged,
+            ModelPromoted,
+            ModelPromotionFailed,
+            ModelRolledBack,
+            RegressionDetected,
+            EloUpdated,
             ChampionRated,
             SettingsChanged,
-            *(CurriculumRebalanced, LoopHalted, LoopResumed, DaemonStarted, DaemonStopped, DaemonStatusChanged),
-            *(
-                DiskSpaceLow,
-                MemoryPressure,
-                ChampionFileDamaged,
-                DataSyncCompleted,
-                EventsSkippedBySnapshot,
-                DivergedStateReplaced,
-            ),
-            *(UpgradeFinalized, ConditionRaised, ConditionCleared, LeaderChanged, NodeRestartedAfterCrash),
+            CurriculumRebalanced,
+            LoopHalted,
+            LoopResumed,
+            DaemonStarted,
+            DaemonStopped,
+            DaemonStatusChanged,
+            DiskSpaceLow,
+            MemoryPressure,
+            ChampionFileDamaged,
+            DataSyncCompleted,
+            EventsSkippedBySnapshot,
+            DivergedStateReplaced,
+            UpgradeFinalized,
+            ConditionRaised,
+            ConditionCleared,
+            LeaderChanged,
+            NodeRestartedAfterCrash,
         )
     }
 )
 
 
 def make_event_by_name(name: str, payload: Mapping[str, object], source: str, at: float) -> Event:
-    """Make an event from a public name, alias or dotted topic; InvalidArgumentError names the field that is wrong."""
+    """Make an event from a public name, alias or dotted topic. An InvalidArgumentError names any invalid field."""
     event_type = parse_event_type(name)
     if isinstance(event_type, CustomEventType):
-        kind: type[Event] = CustomEvent
+        event_class: type[Event] = CustomEvent
         payload = {"type_name": event_type.value, "payload_json": encode_custom_payload(event_type, payload)}
     else:
-        kind = EVENTS[event_type]
+        event_class = EVENTS[event_type]
+
     if reserved := set(payload) & set(Event.model_fields):
         raise InvalidArgumentError(
-            f"{kind.type}: {min(reserved)}: this name is reserved for a field of the event itself; remove it from the "
-            "payload"
+            f"{event_class.type}: {min(reserved)}: this name is reserved for a field of the event itself; "
+            "remove it from the payload"
         )
     try:
-        return kind.model_validate({**payload, "source": source, "at": at})
+        return event_class.model_validate({**payload, "source": source, "at": at})
     except ValidationError as error:
         raise invalid_event_error(event_type, error) from None

@@ -18,18 +18,19 @@ from typing import Any
 from managers.events.base import Event
 from ringrift_core.errors import PreconditionError
 
-QUEUE_MAX = 1000  # events; when the queue is full its oldest is dropped
+QUEUE_MAX = 1000  # a subscriber's queue holds this many events; when it is full, the oldest is dropped
 HANDLER_TIMEOUT_S = 30.0
-CANCEL_GRACE_S = 1.0  # for a handler to end after its timeout
+CANCEL_GRACE_S = 1.0  # a handler gets this long to end after it is cancelled
 PUBLISHES_MAX = 1000  # events that a handler may publish in PUBLISHES_WINDOW_S
 PUBLISHES_WINDOW_S = 60.0
-FAILURES_LOGGED_MAX = 5  # in a row; further ones are only counted and kept as dead letters
+FAILURES_LOGGED_MAX = 5  # after this many failures in a row, further ones are only counted and kept as dead letters
 ERROR_CHARS_MAX = 500
 
 Handler = Callable[[Any], object]  # takes an event; a coroutine function, or a plain one that runs in a thread
 
 logger = logging.getLogger(__name__)
-current_subscriber: ContextVar["Subscriber | None"] = ContextVar("handling", default=None)  # whose handler is running
+# The subscriber whose handler is running.
+current_subscriber: ContextVar["Subscriber | None"] = ContextVar("handling", default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,33 +67,39 @@ class Subscriber:
     def __init__(
         self, name: str, handler: Handler, handled: Callable[[Event, str, str | None], None], *, trace: bool = False
     ) -> None:
-        """`handled` is called after each event with (event, subscriber name, error text or None)."""
+        """Create a subscriber.
+
+        `handled` is called after each event with the event, the subscriber's name, and an error text or None.
+        """
         self.name = name
         self.in_thread = not _is_coroutine_function(handler)
         self.topics: set[str] = set()  # the kinds of events that it gets
         self.idle = asyncio.Event()  # set while no queued event can be handled
         self.idle.set()
         self._handler = handler
-        self._handled = handled
+        self._on_handled = handled
         self._trace = trace
         self._queue: asyncio.Queue[Event | None] = asyncio.Queue(QUEUE_MAX)
         self._thread: _HandlerThread | None = None
         self._closed = False
-        self._delivered = self._failures = self._in_a_row = self._dropped = 0
+        self._delivered = 0
+        self._failures = 0
+        self._failures_in_a_row = 0
+        self._dropped = 0
         self._disabled: str | None = None
         self._window_began = float("-inf")
         self._published = 0
 
     def put(self, event: Event) -> bool:
-        """Add an event to the queue; False when the queue was full, so that its oldest event is lost. Never waits."""
-        full = self._queue.full()
-        if full:
+        """Queue an event without waiting. Return False if the queue was full, so that its oldest event was dropped."""
+        was_full = self._queue.full()
+        if was_full:
             self._queue.get_nowait()
             self._dropped += 1
         self._queue.put_nowait(event)
         if self._disabled is None:
             self.idle.clear()
-        return not full
+        return not was_full
 
     def close(self) -> None:
         """End `run` after the current event; a handler may close its own subscriber."""
@@ -113,19 +120,19 @@ class Subscriber:
                 self._thread.close()
 
     def status(self) -> SubscriberStatus:
-        """Its counts and condition now."""
+        """Return the subscriber's current counts and state."""
         return SubscriberStatus(
             name=self.name,
             delivered=self._delivered,
             failures=self._failures,
-            failures_in_a_row=self._in_a_row,
+            failures_in_a_row=self._failures_in_a_row,
             dropped=self._dropped,
             queued=self._queue.qsize(),
             disabled=self._disabled,
         )
 
     def enforce_publish_limit(self, now: float) -> None:
-        """Count an event that the handler publishes; PreconditionError when it publishes too many."""
+        """Count an event that the handler publishes. Raise PreconditionError if it publishes too many."""
         if now - self._window_began >= PUBLISHES_WINDOW_S:
             self._window_began = now
             self._published = 0
@@ -144,6 +151,8 @@ class Subscriber:
             if call.done():
                 self._record_result(event, call.result())
                 return
+
+            # The handler has timed out. If it cannot be cancelled, it gets no more events until it returns.
             self._record_result(event, TimeoutError(f"not finished after {HANDLER_TIMEOUT_S:g} s"))
             if not self.in_thread:  # a thread cannot be interrupted
                 call.cancel()
@@ -188,18 +197,20 @@ class Subscriber:
             logger.info("event %s %s at %s: %s", event.type, event.event_id, self.name, error or "handled")
         if error is None:
             self._delivered += 1
-            self._in_a_row = 0
-            self._handled(event, self.name, None)
+            self._failures_in_a_row = 0
+            self._on_handled(event, self.name, None)
             return
+
         self._failures += 1
-        self._in_a_row = failures = self._in_a_row + 1
+        self._failures_in_a_row += 1
+        failures = self._failures_in_a_row
         if failures <= FAILURES_LOGGED_MAX:
             logger.error("%s failed at %s", self.name, event.type, exc_info=error)
         if failures == FAILURES_LOGGED_MAX:
             logger.error(
                 "%s failed %d times in a row; further failures are not logged until it recovers", self.name, failures
             )
-        self._handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX])
+        self._on_handled(event, self.name, f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX])
 
 
 HandlerResult = tuple[object, BaseException | None]  # what a handler returned, or raised
@@ -213,11 +224,11 @@ class _HandlerThread:
         threading.Thread(target=self._run, name=name, daemon=True).start()
 
     async def call(self, handler: Handler, event: Event) -> HandlerResult:
-        done: Future[HandlerResult] = Future()
-        done.set_running_or_notify_cancel()  # so that nobody cancels it before the thread sets its result
+        future: Future[HandlerResult] = Future()
+        future.set_running_or_notify_cancel()  # so that nobody cancels it before the thread sets its result
         context = copy_context()
-        self._calls.put(lambda: done.set_result(context.run(_call_and_catch, handler, event)))
-        return await asyncio.wrap_future(done)
+        self._calls.put(lambda: future.set_result(context.run(_call_and_catch, handler, event)))
+        return await asyncio.wrap_future(future)
 
     def close(self) -> None:
         """Stop the thread after the current call."""

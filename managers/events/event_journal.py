@@ -32,9 +32,9 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from ringrift_core.errors import InvalidArgumentError, RulesError
 
 EVENTS_KEPT_MAX = 4000
-RETAINED_MAX = 3000  # incidents; enough for 1,000 nodes that go down and come back
+RETAINED_MAX = 3000  # the limit on retained incidents, enough for 1,000 nodes that go down and come back
 HOLES_MAX = 64  # remembered gaps between events; the latest are kept
-LAST = 10**8  # number of a cursor after all events of its seq; after a snapshot, later events of the node follow it
+LAST = 10**8  # the cursor number that lies after all events of its seq; a node's own events after a snapshot follow it
 CURSOR = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))?")
 
 Cursor = tuple[int, int]
@@ -50,7 +50,7 @@ class EventFilter:
     types: Collection[EventType] = ()
     weights: Collection[Importance] = ()
     game: str | None = None
-    node: str | None = None  # that the event is about, or that published it
+    node: str | None = None  # the node that the event is about, or that published it
 
     def accepts(self, event: Event) -> bool:
         """Whether the reader wants an event."""
@@ -142,7 +142,7 @@ class EventJournal:
             self.advance(after)
 
     def append(self, event: Event) -> None:
-        """Add an event that is published now; one of an earlier transition comes after the current one."""
+        """Append an event that is published now. An event of an earlier transition is filed under the current seq."""
         self.advance(event.seq or 0)
         seq, number = self.end
         cursor = (seq, number + 1) if seq == self._seq else (self._seq, 0)
@@ -160,8 +160,11 @@ class EventJournal:
         self.retained = (*self.retained, self._entries[-1])
         if len(self.retained) > RETAINED_MAX:
             ((kind, count),) = Counter(map(_incident_kind, self.retained)).most_common(1)
-            cutoff = [entry.cursor for entry in self.retained if _incident_kind(entry) == kind][count // 2]
-            self.retained = tuple(it for it in self.retained if it.cursor > cutoff or _incident_kind(it) != kind)
+            cursors = [entry.cursor for entry in self.retained if _incident_kind(entry) == kind]
+            cutoff = cursors[count // 2]
+            self.retained = tuple(
+                entry for entry in self.retained if entry.cursor > cutoff or _incident_kind(entry) != kind
+            )
 
     def restore(self, saved: Iterable[JournalEntry]) -> None:
         """Retain the entries of an earlier run, in their order; each keeps its cursor if that is possible."""
@@ -174,20 +177,23 @@ class EventJournal:
             # The state may be behind that of the earlier run until a quorum commits the rest of the log
             cursor = max(previous, entry.cursor if entry.cursor[0] <= self._seq else self.end)
             while cursor in entries or cursor == previous:
-                cursor = (cursor[0], cursor[1] + 1)
-            entries[cursor] = retained[entry.event.event_id] = JournalEntry(cursor, entry.event)
+                seq, number = cursor
+                cursor = (seq, number + 1)
+            restored = JournalEntry(cursor, entry.event)
+            entries[cursor] = restored
+            retained[entry.event.event_id] = restored
             previous = cursor
         self._entries = deque(entries[cursor] for cursor in sorted(entries) if cursor > self._forgotten)
         self.retained = tuple(sorted(retained.values(), key=attrgetter("cursor")))
 
     def keep_latest(self, node: str, count: int) -> None:
         """Drop all but the latest events that programs have published in another node."""
-        own = [index for index, it in enumerate(self._entries) if it.event.event_id.startswith(f"{node}/")]
-        for index in reversed(own[:-count]):
+        indices = [index for index, entry in enumerate(self._entries) if entry.event.event_id.startswith(f"{node}/")]
+        for index in reversed(indices[:-count]):
             del self._entries[index]
 
     def after(self, cursor: Cursor | None, limit: int, wanted: EventFilter = EVERY_EVENT) -> JournalPage:
-        """The first `limit` wanted events after a cursor (None: from the earliest).
+        """Return the first `limit` wanted events after a cursor, or from the earliest if the cursor is None.
 
         `gap` is also set for a cursor ahead of this node, such as one from another data folder, and for one inside a
         snapshot's gap. Readers before such a gap get its EVENTS_MISSED event, whatever they want.
@@ -195,21 +201,29 @@ class EventJournal:
         entries = tuple(self._entries)
         retained = self.retained
         forgotten = self._forgotten
+        # A reader without a cursor, or one that wants only the retained incidents, cannot have missed anything.
         is_complete = cursor is None or (bool(wanted.types) and INCIDENT_TYPES.issuperset(wanted.types))
         cursor = cursor or BEGINNING
         if cursor[0] > self._seq:
             return JournalPage((), self.end, gap=True)
-        older = bisect_left(retained, entries[0].cursor, key=attrgetter("cursor")) if entries else len(retained)
-        entries = retained[:older] + entries
+
+        # Incidents that are older than all other entries come first.
+        older_count = bisect_left(retained, entries[0].cursor, key=attrgetter("cursor")) if entries else len(retained)
+        entries = retained[:older_count] + entries
         later = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]
-        always = DataEventType.EVENTS_MISSED
-        page = tuple(islice((it for it in later if wanted.accepts(it.event) or it.event.type is always), limit))
-        reached = page[-1].cursor if len(page) == limit else max(later[-1].cursor if later else cursor, forgotten)
-        missed = any(before < cursor[0] < after for before, after in self._holes)
-        return JournalPage(page, reached, gap=not is_complete and (cursor < forgotten or missed))
+        matches = (
+            entry for entry in later if wanted.accepts(entry.event) or entry.event.type is DataEventType.EVENTS_MISSED
+        )
+        page = tuple(islice(matches, limit))
+
+        # After a page that is not full, the reader continues behind everything that was scanned.
+        scanned_to = later[-1].cursor if later else cursor
+        next_cursor = page[-1].cursor if len(page) == limit else max(scanned_to, forgotten)
+        is_in_hole = any(before < cursor[0] < after for before, after in self._holes)
+        return JournalPage(page, next_cursor, gap=not is_complete and (cursor < forgotten or is_in_hole))
 
     def latest(self, count: int) -> tuple[JournalEntry, ...]:
-        """The last events, oldest first."""
+        """Return the last `count` events, the oldest first."""
         entries = tuple(self._entries)
         return entries[max(0, len(entries) - count) :]
 
@@ -234,7 +248,7 @@ def format_cursor(cursor: Cursor) -> str:
 
 
 def parse_cursor(text: str) -> Cursor:
-    """Parse a cursor; InvalidArgumentError when the text is not one."""
+    """Parse a cursor. Raise InvalidArgumentError if the text is invalid."""
     match = CURSOR.fullmatch(text)
     if match is None:
         raise InvalidArgumentError(

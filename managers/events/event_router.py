@@ -25,11 +25,11 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 EVERYTHING = "*"
 SUBSCRIBERS_MAX = 200
-THREADS_MAX = 32  # subscribers that are plain functions, each with its own thread
+THREADS_MAX = 32  # the limit on subscribers that are plain functions, because each has its own thread
 SEEN_MAX = 20_000  # event ids remembered: duplicates of older events are not recognised
 DEAD_LETTERS_MAX = 200
 INBOX_MAX = 10_000  # events from other threads that the loop has not taken yet; then the oldest is dropped
-DRAIN_S = 5.0  # for handlers to finish queued events when the router stops
+DRAIN_S = 5.0  # handlers get this long to finish queued events when the router stops
 
 logger = logging.getLogger(__name__)
 
@@ -42,23 +42,23 @@ class CoordinatorStats:
     """Counts since the router was made."""
 
     published: int
-    duplicates: int  # not delivered again
-    delivered: int  # to a handler that returned
-    failures: int  # of handlers
+    duplicates: int  # events that were not delivered because their id was known
+    delivered: int  # handler calls that returned
+    failures: int  # handler calls that failed
     dropped: int  # events lost because a queue was full
-    dead_letters: int  # kept now
+    dead_letters: int  # the dead letters that are currently kept
     subscribers: int
     failing: tuple[str, ...]  # subscribers that need attention
     by_type: Mapping[str, int]
 
 
 class AwaitablePublish:
-    """The result of `publish`, which need not be awaited; if it is, that waits until the node has the event."""
+    """The result of `publish`. Awaiting it is optional, and waits until the node has the event."""
 
     __slots__ = ("_arrived", "event")
 
     def __init__(self, event: Event, arrived: Future[Any] | None = None) -> None:
-        """`arrived` is set when a node in another process has the event."""
+        """Wrap a published event. `arrived` completes when a node in another process has received it."""
         self.event = event
         self._arrived = arrived
 
@@ -87,7 +87,7 @@ class BaseRouter:
         self._wall = wall
 
     def _build_event(self, event: Event | EventName, payload: Mapping[str, object] | None, source: str | None) -> Event:
-        """The event that the arguments of `publish` describe; InvalidArgumentError for an invalid one."""
+        """Build the event that the arguments of `publish` describe. Raise InvalidArgumentError if it is invalid."""
         if not isinstance(event, Event):
             name = event if isinstance(event, str) else event.type
             return make_event_by_name(name, payload or {}, source or self._source, self._wall())
@@ -107,8 +107,10 @@ class BaseRouter:
         """Call `handler(event)` for each event of a kind; without a handler, return a decorator.
 
         A handler may subscribe to several kinds. Coroutine functions run on the router's loop, plain functions in their
-        own thread. InvalidArgumentError for unknown kinds, PreconditionError for too many subscribers; outside a node,
-        NodeUnreachable when no node responds.
+        own thread.
+
+        Raise InvalidArgumentError for an unknown kind, and PreconditionError if there are too many subscribers.
+        Outside a node, raise NodeUnreachable if no node responds.
         """
         topic = _canonical_topic(kind)
         if handler is not None:
@@ -140,7 +142,10 @@ class EventRouter(BaseRouter):
         *,
         trace: bool = False,
     ) -> None:
-        """`boot_id` differs at each start of the node, `wall` gives unix seconds, `trace` logs every step."""
+        """Create a router, which delivers nothing until it is entered.
+
+        `boot_id` must differ at each start of the node. `wall` returns unix seconds. `trace` logs every step.
+        """
         super().__init__(node_id, wall)
         self.journal = journal or EventJournal()
         self.spread: Callable[[Event], None] = lambda _event: None  # passes an event on to the other nodes
@@ -151,17 +156,21 @@ class EventRouter(BaseRouter):
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._dead_letters: deque[DeadLetter] = deque(maxlen=DEAD_LETTERS_MAX)
         self._by_type: Counter[str] = Counter()
-        self._duplicates = self._delivered = self._failures = self._dropped = 0
+        self._duplicates = 0
+        self._delivered = 0
+        self._failures = 0
+        self._dropped = 0
         self._inbox: deque[Event] = deque(maxlen=INBOX_MAX)
         self._inbox_lock = threading.Lock()  # only ever held briefly
         self._inbox_dropped = 0
-        self._tasks: set[asyncio.Task[None]] = set()  # of all subscribers, including unsubscribed ones until they end
+        self._tasks: set[asyncio.Task[None]] = set()  # the subscribers' tasks; each stays here until it ends
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = threading.get_ident()
         self._closed = False
 
     async def __aenter__(self) -> Self:
-        self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
+        self._loop = asyncio.get_running_loop()
+        self._thread = threading.get_ident()
         for subscriber in self._subscribers.values():
             self._start_subscriber(subscriber)
         self._drain_inbox()
@@ -195,8 +204,8 @@ class EventRouter(BaseRouter):
     ) -> AwaitablePublish:
         """Publish an event, or one made from a name, a payload and a source (default: the node), on all nodes.
 
-        May be called from any thread, and never waits for a handler. InvalidArgumentError for an invalid event,
-        PreconditionError when a handler publishes too many.
+        It may be called from any thread, and never waits for a handler. Raise InvalidArgumentError for an invalid
+        event, and PreconditionError if a handler publishes too many.
         """
         published = self.publish_here(event, payload, source)
         self.spread(published.event)
@@ -212,8 +221,9 @@ class EventRouter(BaseRouter):
         """Publish an event on this node only."""
         event = self._build_event(event, payload, source)
         if not event.event_id:
-            name = f"{self._source}/{self._boot_id}/{next(self._numbers)}"
-            event = event.model_copy(update={"event_id": name})
+            event_id = f"{self._source}/{self._boot_id}/{next(self._numbers)}"
+            event = event.model_copy(update={"event_id": event_id})
+
         publisher = delivery.current_subscriber.get()
         if publisher is not None and self._loop is not None:
             publisher.enforce_publish_limit(self._loop.time())
@@ -228,9 +238,10 @@ class EventRouter(BaseRouter):
         return [entry.event for entry in self.journal.latest(limit)]
 
     def since(self, seq: int, limit: int = 100) -> list[Event]:
-        """The first `limit` events of transitions after `seq`, oldest first, and the rest of the last transition.
+        """Return the first `limit` events of the transitions after `seq`, the oldest first.
 
-        So a reader can continue from the last event's seq. PreconditionError when some are no longer kept.
+        The last transition is always returned whole, so a reader can continue from the last event's seq. Raise
+        PreconditionError if some of the events are no longer kept.
         """
         page = self.journal.after((seq, LAST), EVENTS_KEPT_MAX)
         if page.gap:
@@ -267,28 +278,36 @@ class EventRouter(BaseRouter):
         )
 
     def _deliver(self, event: Event) -> None:
-        """Record an event and put it into its subscribers' queues; on the loop's thread."""
+        """Record an event and put it into its subscribers' queues. It must run on the loop's thread."""
         if event.event_id in self._seen:
             self._duplicates += 1
             return
         self._seen[event.event_id] = None
         if len(self._seen) > SEEN_MAX:
             self._seen.popitem(last=False)
-        self._by_type[f"{CUSTOM}*" if event.type.startswith(CUSTOM) else event.type.value] += 1  # keeps it bounded
+
+        # All custom types share one counter, which keeps the number of counters bounded.
+        counter_key = f"{CUSTOM}*" if event.type.startswith(CUSTOM) else event.type.value
+        self._by_type[counter_key] += 1
         if self._trace:
             logger.info("event %s %s from %s: %s", event.type, event.event_id, event.source, event.payload)
         self.journal.append(event)
-        if not self._closed:
-            for subscriber in self._subscribers.values():
-                if event.type in subscriber.topics or EVERYTHING in subscriber.topics:
-                    self._dropped += not subscriber.put(event)
+
+        if self._closed:
+            return
+        for subscriber in self._subscribers.values():
+            if event.type in subscriber.topics or EVERYTHING in subscriber.topics:
+                had_room = subscriber.put(event)
+                if not had_room:
+                    self._dropped += 1
 
     def _enqueue_from_thread(self, event: Event) -> None:
         with self._inbox_lock:
-            self._inbox_dropped += len(self._inbox) == INBOX_MAX
+            if len(self._inbox) == INBOX_MAX:
+                self._inbox_dropped += 1
             self._inbox.append(event)
-            first = len(self._inbox) == 1  # the loop knows of the others
-        if first and self._loop is not None:
+            was_empty = len(self._inbox) == 1  # otherwise the loop has already been told
+        if was_empty and self._loop is not None:
             with suppress(RuntimeError):  # the loop is closed, so subscribers no longer run
                 self._loop.call_soon_threadsafe(self._drain_inbox)
 
@@ -304,10 +323,11 @@ class EventRouter(BaseRouter):
             raise PreconditionError("subscribe must be called on the thread that runs the router")
         if len(self._subscribers) >= SUBSCRIBERS_MAX:
             raise PreconditionError(f"a router can have at most {SUBSCRIBERS_MAX} subscribers")
+
         module = getattr(handler, "__module__", "")
         function = getattr(handler, "__qualname__", type(handler).__name__)
         subscriber = Subscriber(name or f"{module}.{function}", handler, self._record_delivery, trace=self._trace)
-        if subscriber.in_thread and sum(it.in_thread for it in self._subscribers.values()) >= THREADS_MAX:
+        if subscriber.in_thread and sum(other.in_thread for other in self._subscribers.values()) >= THREADS_MAX:
             raise PreconditionError(
                 f"a router can have at most {THREADS_MAX} non-async subscribers; make {subscriber.name} a coroutine"
             )
@@ -322,7 +342,7 @@ class EventRouter(BaseRouter):
         task.add_done_callback(self._tasks.discard)
 
     def _remove_topic(self, handler: Handler, topics: set[str]) -> None:
-        """End subscriptions, and the subscriber with its last one."""
+        """Unsubscribe a handler from some topics, and close its subscriber if none is left."""
         subscriber = self._subscribers.get(handler)
         if subscriber is not None:
             subscriber.topics -= topics
@@ -340,12 +360,12 @@ class EventRouter(BaseRouter):
     async def _drain_subscribers(self) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
-                while busy := [it for it in self._subscribers.values() if not it.idle.is_set()]:
+                while busy := [subscriber for subscriber in self._subscribers.values() if not subscriber.idle.is_set()]:
                     await busy[0].idle.wait()
 
 
 def _canonical_topic(kind: EventName) -> str:
-    """The canonical name of a kind of events, so that aliases subscribe to the same."""
+    """Return the canonical name of a kind of event, so that all its aliases subscribe to the same topic."""
     if isinstance(kind, str):
         return kind if kind == EVERYTHING else parse_event_type(kind)
     return EVERYTHING if kind is Event else kind.type

@@ -5,109 +5,137 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
-from managers.events import catalog as events
-from managers.events.base import CustomEvent, Event
-from managers.events.base import DataEventType as Type
+from managers.events import catalog
+from managers.events.base import CustomEvent, DataEventType, Event
 from managers.events.records import Importance, short_digest
 from managers.runtime.condition import Severity
 from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 
 OUTCOMES = frozenset(
     {
-        *(Type.MODEL_PROMOTED, Type.MODEL_PROMOTION_FAILED, Type.CHAMPION_RATED),
-        *(Type.LOOP_HALTED, Type.LOOP_RESUMED, Type.SETTINGS_CHANGED, Type.UPGRADE_FINALIZED),
-        *(Type.LEADER_CHANGED, Type.CONDITION_CLEARED),
+        DataEventType.MODEL_PROMOTED,
+        DataEventType.MODEL_PROMOTION_FAILED,
+        DataEventType.CHAMPION_RATED,
+        DataEventType.LOOP_HALTED,
+        DataEventType.LOOP_RESUMED,
+        DataEventType.SETTINGS_CHANGED,
+        DataEventType.UPGRADE_FINALIZED,
+        DataEventType.LEADER_CHANGED,
+        DataEventType.CONDITION_CLEARED,
     }
 )
 PROBLEM_TYPES = frozenset(
     {
-        *(Type.WORK_FAILED, Type.WORK_LOST, Type.TRAINING_FAILED, Type.MODEL_ROLLED_BACK, Type.REGRESSION_DETECTED),
-        *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
-        *(Type.CONDITION_RAISED, Type.NODE_RESTARTED),
+        DataEventType.WORK_FAILED,
+        DataEventType.WORK_LOST,
+        DataEventType.TRAINING_FAILED,
+        DataEventType.MODEL_ROLLED_BACK,
+        DataEventType.REGRESSION_DETECTED,
+        DataEventType.CANONICAL_DAMAGED,
+        DataEventType.DISK_SPACE_LOW,
+        DataEventType.MEMORY_PRESSURE,
+        DataEventType.STATE_REPLACED,
+        DataEventType.CONDITION_RAISED,
+        DataEventType.NODE_RESTARTED,
     }
 )
+# The events in which a node reports about itself. The others are facts of the cluster, unless a program published them.
 NODE_EVENT_TYPES = frozenset(
     {
-        *(Type.TRAINING_PROGRESS, Type.EVALUATION_PROGRESS, Type.CURRICULUM_REBALANCED, Type.DATA_SYNC_COMPLETED),
-        *(Type.DAEMON_STARTED, Type.DAEMON_STOPPED, Type.DAEMON_STATUS_CHANGED, Type.EVENTS_MISSED),
-        *(Type.CANONICAL_DAMAGED, Type.DISK_SPACE_LOW, Type.MEMORY_PRESSURE, Type.STATE_REPLACED),
-        Type.NODE_RESTARTED,
+        DataEventType.TRAINING_PROGRESS,
+        DataEventType.EVALUATION_PROGRESS,
+        DataEventType.CURRICULUM_REBALANCED,
+        DataEventType.DATA_SYNC_COMPLETED,
+        DataEventType.DAEMON_STARTED,
+        DataEventType.DAEMON_STOPPED,
+        DataEventType.DAEMON_STATUS_CHANGED,
+        DataEventType.EVENTS_MISSED,
+        DataEventType.CANONICAL_DAMAGED,
+        DataEventType.DISK_SPACE_LOW,
+        DataEventType.MEMORY_PRESSURE,
+        DataEventType.STATE_REPLACED,
+        DataEventType.NODE_RESTARTED,
     }
-)  # what a node reports about itself; all others are facts of the replicated state, unless a program has published them
+)
 GB = 1e9
 
 
 def event_importance(event: Event) -> Importance:
-    """Whether an event is a result, a problem, or a step on the way."""
-    if isinstance(event, events.ConditionEvent) and event.severity == Severity.INFO:
+    """Classify an event as an outcome, a problem, or a step on the way."""
+    if isinstance(event, catalog.ConditionEvent) and event.severity == Severity.INFO:
         return "outcome"
-    if event.type in OUTCOMES or (isinstance(event, events.EvaluationCompleted) and event.passed):
+    if event.type in OUTCOMES or (isinstance(event, catalog.EvaluationCompleted) and event.passed):
         return "outcome"  # for a lost gauntlet, MODEL_PROMOTION_FAILED is the outcome
-    if event.type in PROBLEM_TYPES or (isinstance(event, events.DaemonStatusChanged) and _is_service_down(event)):
+    if event.type in PROBLEM_TYPES or (isinstance(event, catalog.DaemonStatusChanged) and _is_service_down(event)):
         return "trouble"
     return "step"
 
 
 def describe_event(event: Event) -> str:
-    """The sentence about an event; it names the node of a program that claims what only others can know."""
+    """Describe an event in one sentence.
+
+    Any program can publish an event. So the sentence names the publishing node, unless the event comes from the
+    replicated state or is about that node itself.
+    """
     text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
-    publisher = event.event_id.rpartition("/")[0].partition("/")[0]
-    of_itself = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
-    if isinstance(event, events.ConditionEvent):
-        of_itself |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
-    return text if event.seq is not None or not publisher or of_itself else f"{publisher} reports: {text}"
+    publisher = event.event_id.rpartition("/")[0].partition("/")[0]  # such an id is node/boot id/number
+    is_about_publisher = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
+    if isinstance(event, catalog.ConditionEvent):
+        is_about_publisher |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
+    return text if event.seq is not None or not publisher or is_about_publisher else f"{publisher} reports: {text}"
 
 
-def _is_service_down(event: events.DaemonStatusChanged) -> bool:
+def _is_service_down(event: catalog.DaemonStatusChanged) -> bool:
     return event.stalled or event.status != "running"
 
 
-def _format_node_suffix(event: events.DaemonEvent | events.TrainingEvent) -> str:
+def _format_node_suffix(event: catalog.DaemonEvent | catalog.TrainingEvent) -> str:
     return "" if event.node_id is None else f" on {event.node_id}"
 
 
-def _retry_note(event: events.WorkFailed | events.WorkLost) -> str:
+def _retry_note(event: catalog.WorkFailed | catalog.WorkLost) -> str:
     return "It will be retried." if event.attempts_left else "It will not be retried."
 
 
-def _describe_gauntlet_result(event: events.EvaluationCompleted) -> str:
-    won = "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
-    passed = "passed" if event.passed else "did not pass"
-    return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {passed} its gauntlet{won}."
+def _describe_gauntlet_result(event: catalog.EvaluationCompleted) -> str:
+    wins_text = (
+        "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
+    )
+    verdict = "passed" if event.passed else "did not pass"
+    return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {verdict} its gauntlet{wins_text}."
 
 
-def _describe_promotion(event: events.ModelPromoted) -> str:
+def _describe_promotion(event: catalog.ModelPromoted) -> str:
     name = short_digest(event.model_sha256) if event.version is None else f"v{event.version}"
     elo = "" if event.new_elo is None else f", Elo {event.new_elo:.0f}"
     gain = "" if event.elo_delta is None else f", {event.elo_delta:+.0f} over the previous champion"
     return f"{event.config_key} has a new champion: {name}{elo}{gain}."
 
 
-def _describe_service(event: events.DaemonStatusChanged) -> str:
+def _describe_service(event: catalog.DaemonStatusChanged) -> str:
     if not _is_service_down(event):
         return f"{event.daemon}{_format_node_suffix(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
-    return (
-        f"{event.daemon}{_format_node_suffix(event)} {'is stalled' if event.stalled else f'is {event.status}'}{reason}."
-    )
+    state = "stalled" if event.stalled else event.status
+    return f"{event.daemon}{_format_node_suffix(event)} is {state}{reason}."
 
 
-def _describe_training_progress(event: events.TrainingProgress) -> str:
+def _describe_training_progress(event: catalog.TrainingProgress) -> str:
     step = "" if event.step is None or event.steps is None else f", step {event.step} of {event.steps}"
     loss = "" if event.loss is None else f", loss {event.loss:.3f}"
     return f"{event.config_key}: training{step}{loss}."
 
 
-def _describe_gauntlet_progress(event: events.EvaluationProgress) -> str:
-    won = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
+def _describe_gauntlet_progress(event: catalog.EvaluationProgress) -> str:
+    wins_text = "" if event.win_rate is None else f", {_format_percent(event.win_rate)} won"
     opponent = event.opponent or "its opponents"
     if opponent in ABLATIONS:
         opponent = OpponentRole(opponent).label
     games = f"{event.games_played or 0} games against {opponent}"
-    return f"{event.config_key}: testing a candidate, {games}{won}."
+    return f"{event.config_key}: testing a candidate, {games}{wins_text}."
 
 
-def _describe_restart(event: events.NodeRestartedAfterCrash) -> str:
+def _describe_restart(event: catalog.NodeRestartedAfterCrash) -> str:
     duration = "" if event.down_seconds is None else f" for up to {math.ceil(event.down_seconds / 60) or 1:,} min"
     return f"{event.node_id} is back after being down{duration}. It had not been shut down cleanly."
 
@@ -116,61 +144,81 @@ def _format_percent(share: float) -> str:
     return f"{100 * share:.0f} %"
 
 
-_TEXTS: Mapping[Type, Callable[[Any], str]] = MappingProxyType(
+_TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
     {  # each function gets events of its type only
-        Type.WORK_QUEUED: lambda it: f"{it.work_id} was queued.",
-        Type.WORK_CLAIMED: lambda it: f"{it.work_id} was assigned to {it.node_id}.",
-        Type.WORK_STARTED: lambda it: f"{it.work_id} started on {it.node_id}.",
-        Type.WORK_COMPLETED: lambda it: f"{it.work_id} finished.",
-        Type.WORK_FAILED: lambda it: f"{it.work_id} failed: {it.reason}. {_retry_note(it)}",
-        Type.WORK_LOST: lambda it: f"{it.work_id} was interrupted: {it.reason}. {_retry_note(it)}",
-        Type.WORK_CANCELLED: lambda it: f"{it.work_id} was cancelled: {it.reason}.",
-        Type.SELFPLAY_COMPLETE: lambda it: f"{it.config_key}: {it.games_completed:,} new games.",
-        Type.TRAINING_THRESHOLD_REACHED: lambda it: f"{it.config_key} has enough games for the next training run.",
-        Type.TRAINING_STARTED: lambda it: f"{it.config_key}: training started{_format_node_suffix(it)}.",
-        Type.TRAINING_PROGRESS: _describe_training_progress,
-        Type.TRAINING_COMPLETED: lambda it: f"{it.config_key}: candidate {short_digest(it.model_sha256)} is ready.",
-        Type.TRAINING_FAILED: lambda it: f"{it.config_key}: training ended without a candidate: {it.reason}.",
-        Type.EVALUATION_STARTED: lambda it: (
-            f"{it.config_key}: the gauntlet of {short_digest(it.model_sha256)} started."
+        DataEventType.WORK_QUEUED: lambda event: f"{event.work_id} was queued.",
+        DataEventType.WORK_CLAIMED: lambda event: f"{event.work_id} was assigned to {event.node_id}.",
+        DataEventType.WORK_STARTED: lambda event: f"{event.work_id} started on {event.node_id}.",
+        DataEventType.WORK_COMPLETED: lambda event: f"{event.work_id} finished.",
+        DataEventType.WORK_FAILED: lambda event: f"{event.work_id} failed: {event.reason}. {_retry_note(event)}",
+        DataEventType.WORK_LOST: lambda event: f"{event.work_id} was interrupted: {event.reason}. {_retry_note(event)}",
+        DataEventType.WORK_CANCELLED: lambda event: f"{event.work_id} was cancelled: {event.reason}.",
+        DataEventType.SELFPLAY_COMPLETE: lambda event: f"{event.config_key}: {event.games_completed:,} new games.",
+        DataEventType.TRAINING_THRESHOLD_REACHED: lambda event: (
+            f"{event.config_key} has enough games for the next training run."
         ),
-        Type.EVALUATION_PROGRESS: _describe_gauntlet_progress,
-        Type.EVALUATION_COMPLETED: _describe_gauntlet_result,
-        Type.CURRENT_NET_CHANGED: lambda it: f"{it.config_key}: selfplay now uses {short_digest(it.model_sha256)}.",
-        Type.MODEL_PROMOTED: _describe_promotion,
-        Type.MODEL_PROMOTION_FAILED: lambda it: (
-            f"{it.config_key}: candidate {short_digest(it.model_sha256)} was not promoted: {it.reason}."
+        DataEventType.TRAINING_STARTED: lambda event: (
+            f"{event.config_key}: training started{_format_node_suffix(event)}."
         ),
-        Type.MODEL_ROLLED_BACK: lambda it: (
-            f"{it.config_key}: rolled back to {short_digest(it.to_sha256)}: {it.reason}."
+        DataEventType.TRAINING_PROGRESS: _describe_training_progress,
+        DataEventType.TRAINING_COMPLETED: lambda event: (
+            f"{event.config_key}: candidate {short_digest(event.model_sha256)} is ready."
         ),
-        Type.REGRESSION_DETECTED: lambda it: f"{it.config_key}: the champion has lost {it.elo_drop:.0f} Elo.",
-        Type.ELO_UPDATED: lambda it: f"{it.config_key}: {short_digest(it.model_id)} is rated {it.new_elo:.0f} Elo.",
-        Type.CHAMPION_RATED: lambda event: f"{event.config_key}: {event.summary}.",
-        Type.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
-        Type.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
-        Type.LOOP_HALTED: lambda it: f"{it.by or 'Someone'} halted all jobs: {it.reason}.",
-        Type.LOOP_RESUMED: lambda _: "All jobs were resumed.",
-        Type.UPGRADE_FINALIZED: lambda it: f"The upgrade was finalized: the state schema is now {it.schema_version}.",
-        Type.DAEMON_STARTED: lambda it: f"{it.daemon}{_format_node_suffix(it)} has started.",
-        Type.DAEMON_STOPPED: lambda it: f"{it.daemon}{_format_node_suffix(it)} has stopped.",
-        Type.DAEMON_STATUS_CHANGED: _describe_service,
-        Type.DISK_SPACE_LOW: lambda it: (
-            f"{it.node_id} is not getting jobs: only {it.free_bytes / GB:.1f} GB of disk space is left (minimum "
-            f"{it.threshold_bytes / GB:.1f} GB)."
+        DataEventType.TRAINING_FAILED: lambda event: (
+            f"{event.config_key}: training ended without a candidate: {event.reason}."
         ),
-        Type.MEMORY_PRESSURE: lambda it: (
-            f"{it.node_id} is not getting jobs: only {it.available_bytes / GB:.1f} GB of memory is free."
+        DataEventType.EVALUATION_STARTED: lambda event: (
+            f"{event.config_key}: the gauntlet of {short_digest(event.model_sha256)} started."
         ),
-        Type.CANONICAL_DAMAGED: lambda it: f"{it.config_key}: the champion's file on {it.node_id} is damaged.",
-        Type.DATA_SYNC_COMPLETED: lambda it: (
-            f"{it.config_key}: {it.node_id} has copied {it.games_copied} games from other nodes."
+        DataEventType.EVALUATION_PROGRESS: _describe_gauntlet_progress,
+        DataEventType.EVALUATION_COMPLETED: _describe_gauntlet_result,
+        DataEventType.CURRENT_NET_CHANGED: lambda event: (
+            f"{event.config_key}: selfplay now uses {short_digest(event.model_sha256)}."
         ),
-        Type.EVENTS_MISSED: lambda it: f"{it.node_id} missed events {it.first_seq} to {it.last_seq}.",
-        Type.CONDITION_RAISED: lambda event: event.summary,
-        Type.CONDITION_CLEARED: lambda event: event.summary,
-        Type.LEADER_CHANGED: lambda event: f"{event.node_id} is the new leader, replacing {event.previous}.",
-        Type.NODE_RESTARTED: _describe_restart,
-        Type.STATE_REPLACED: lambda it: f"{it.node_id}: {it.reason}.",
+        DataEventType.MODEL_PROMOTED: _describe_promotion,
+        DataEventType.MODEL_PROMOTION_FAILED: lambda event: (
+            f"{event.config_key}: candidate {short_digest(event.model_sha256)} was not promoted: {event.reason}."
+        ),
+        DataEventType.MODEL_ROLLED_BACK: lambda event: (
+            f"{event.config_key}: rolled back to {short_digest(event.to_sha256)}: {event.reason}."
+        ),
+        DataEventType.REGRESSION_DETECTED: lambda event: (
+            f"{event.config_key}: the champion has lost {event.elo_drop:.0f} Elo."
+        ),
+        DataEventType.ELO_UPDATED: lambda event: (
+            f"{event.config_key}: {short_digest(event.model_id)} is rated {event.new_elo:.0f} Elo."
+        ),
+        DataEventType.CHAMPION_RATED: lambda event: f"{event.config_key}: {event.summary}.",
+        DataEventType.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
+        DataEventType.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
+        DataEventType.LOOP_HALTED: lambda event: f"{event.by or 'Someone'} halted all jobs: {event.reason}.",
+        DataEventType.LOOP_RESUMED: lambda _: "All jobs were resumed.",
+        DataEventType.UPGRADE_FINALIZED: lambda event: (
+            f"The upgrade was finalized: the state schema is now {event.schema_version}."
+        ),
+        DataEventType.DAEMON_STARTED: lambda event: f"{event.daemon}{_format_node_suffix(event)} has started.",
+        DataEventType.DAEMON_STOPPED: lambda event: f"{event.daemon}{_format_node_suffix(event)} has stopped.",
+        DataEventType.DAEMON_STATUS_CHANGED: _describe_service,
+        DataEventType.DISK_SPACE_LOW: lambda event: (
+            f"{event.node_id} is not getting jobs: only {event.free_bytes / GB:.1f} GB of disk space is left (minimum "
+            f"{event.threshold_bytes / GB:.1f} GB)."
+        ),
+        DataEventType.MEMORY_PRESSURE: lambda event: (
+            f"{event.node_id} is not getting jobs: only {event.available_bytes / GB:.1f} GB of memory is free."
+        ),
+        DataEventType.CANONICAL_DAMAGED: lambda event: (
+            f"{event.config_key}: the champion's file on {event.node_id} is damaged."
+        ),
+        DataEventType.DATA_SYNC_COMPLETED: lambda event: (
+            f"{event.config_key}: {event.node_id} has copied {event.games_copied} games from other nodes."
+        ),
+        DataEventType.EVENTS_MISSED: lambda event: (
+            f"{event.node_id} missed events {event.first_seq} to {event.last_seq}."
+        ),
+        DataEventType.CONDITION_RAISED: lambda event: event.summary,
+        DataEventType.CONDITION_CLEARED: lambda event: event.summary,
+        DataEventType.LEADER_CHANGED: lambda event: f"{event.node_id} is the new leader, replacing {event.previous}.",
+        DataEventType.NODE_RESTARTED: _describe_restart,
+        DataEventType.STATE_REPLACED: lambda event: f"{event.node_id}: {event.reason}.",
     }
 )

@@ -13,7 +13,7 @@ from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition, ConditionKey
 from ringrift_core.errors import RulesError
 
-KIND = "event/1"  # of the records in the database, with the version of their format
+KIND = "event/1"  # the kind of the database records, which includes the version of their format
 
 logger = logging.getLogger(__name__)
 
@@ -37,10 +37,14 @@ class IncidentHistory:
         self._is_dirty = False
 
     async def restore(self) -> dict[ConditionKey, Condition]:
-        """Put the saved events back into the journal, and return the incidents that were left open; StorageError."""
+        """Put the saved events back into the journal, and return the incidents that were left open.
+
+        Raise StorageError if the database cannot be read.
+        """
         entries = list(_decode_entries(await self._store.load_records(KIND)))
         self._journal.restore(entries)
         self._saved = {entry.event.event_id for entry in entries}
+
         incidents = {}
         for event in (entry.event for entry in entries):
             if isinstance(event, ConditionEvent):
@@ -63,8 +67,10 @@ class IncidentHistory:
         retained = self._journal.retained
         entries = {entry.event.event_id: entry for entry in retained}
         added = {name: _encode_entry(entry) for name, entry in entries.items() if name not in self._saved}
-        await self._store.save_records(KIND, {**dict.fromkeys(self._saved - entries.keys()), **added})
-        self._saved, self._is_dirty = set(entries), self._journal.retained is not retained
+        deleted = dict.fromkeys(self._saved - entries.keys())  # a value of None deletes the record
+        await self._store.save_records(KIND, {**deleted, **added})
+        self._saved = set(entries)
+        self._is_dirty = self._journal.retained is not retained  # an incident may have arrived during the write
 
 
 def _encode_entry(entry: JournalEntry) -> str:

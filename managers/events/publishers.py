@@ -21,7 +21,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import GauntletTask, TrainingTask
 from ringrift_core.errors import RulesError
 
-PROGRESS_S = 5.0  # between two progress events of a job
+PROGRESS_S = 5.0  # the least time between two progress events of a job
 TRANSIENT_STATES = {ServiceState.WAITING, ServiceState.STOPPING}  # not published: another state follows soon
 
 logger = logging.getLogger(__name__)
@@ -51,6 +51,7 @@ class NodeEventPublisher:
             return
         self._progress_at = {name: at for name, at in self._progress_at.items() if now - at < PROGRESS_S}
         self._progress_at[job.id] = now
+
         job_fields = {"config_key": job.game, "job_id": job.id}
         match job.task:
             case TrainingTask():
@@ -64,13 +65,17 @@ class NodeEventPublisher:
             case _:
                 pass
 
-    def publish_low_resources(self, found: ResourceSnapshot, root: str) -> None:
+    def publish_low_resources(self, resources: ResourceSnapshot, root: str) -> None:
         """Publish that the node has too little free disk space or memory for work."""
-        if found.is_disk_low:
-            payload = {"path": root, "free_bytes": found.disk_free_bytes, "threshold_bytes": found.disk_floor_bytes}
+        if resources.is_disk_low:
+            payload = {
+                "path": root,
+                "free_bytes": resources.disk_free_bytes,
+                "threshold_bytes": resources.disk_floor_bytes,
+            }
             self._publish(DataEventType.DISK_SPACE_LOW, {"node_id": self._node, **payload})
         else:
-            payload = {"available_bytes": found.memory_free_bytes, "threshold_bytes": found.memory_floor_bytes}
+            payload = {"available_bytes": resources.memory_free_bytes, "threshold_bytes": resources.memory_floor_bytes}
             self._publish(DataEventType.MEMORY_PRESSURE, {"node_id": self._node, **payload})
 
     def publish_damaged_champion(self, condition: Condition, expected: str) -> None:
@@ -98,9 +103,9 @@ class NodeEventPublisher:
         self._publish(DataEventType.CURRICULUM_REBALANCED, {"weights": weights, "previous_weights": before or None})
 
     def _publish(self, name: DataEventType, payload: Mapping[str, object]) -> None:
-        known = {key: value for key, value in payload.items() if value is not None}
+        known_fields = {key: value for key, value in payload.items() if value is not None}
         try:
-            self._router.publish_here(name.value, known, self._node)
+            self._router.publish_here(name.value, known_fields, self._node)
         except RulesError:
             logger.exception("%s cannot be published", name)
 
@@ -111,26 +116,28 @@ class ServiceEventPublisher:
     def __init__(self, router: EventRouter, node_id: str) -> None:
         self._router = router
         self._node_id = node_id
-        self._last: dict[str, ServiceState] = {}  # one entry per service
+        self._last_states: dict[str, ServiceState] = {}  # one entry per service
 
     def __call__(self, status: ServiceStatus) -> None:
         """Publish the new state of a service."""
-        before = self._last.get(status.name)
-        self._last[status.name] = status.state
+        previous_state = self._last_states.get(status.name)
+        self._last_states[status.name] = status.state
         if status.state in TRANSIENT_STATES:
             return
         payload: dict[str, object] = {"daemon": status.name, "node_id": self._node_id}
-        if status.state is ServiceState.RUNNING and before is not ServiceState.RUNNING:
+        if status.state is ServiceState.RUNNING and previous_state is not ServiceState.RUNNING:
             self._router.publish_here(DaemonStarted, {**payload, "restarts": status.restarts})
         elif status.state in {ServiceState.STOPPED, ServiceState.DONE}:
             self._router.publish_here(DaemonStopped, {**payload, "reason": status.state.value})
         else:
             reason = None if status.state is ServiceState.RUNNING else status.last_error
-            more = {"status": status.state.value, "stalled": status.stalled, "reason": reason}
-            self._router.publish_here(DaemonStatusChanged, {**payload, **more})
+            details = {"status": status.state.value, "stalled": status.stalled, "reason": reason}
+            self._router.publish_here(DaemonStatusChanged, {**payload, **details})
 
 
 def _win_rate(report: JobMessage) -> float | None:
     games = report.get("games")
     wins = report.get("wins")
-    return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None
+    if not isinstance(games, int) or not isinstance(wins, int):
+        return None
+    return wins / games if games > 0 and 0 <= wins <= games else None

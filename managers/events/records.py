@@ -6,7 +6,7 @@ from typing import Literal
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord, Time
 
-DIGEST_CHARS = 10  # of a net's digest, in texts for people
+DIGEST_CHARS = 10  # texts for people show this many characters of a net's digest
 Importance = Literal["outcome", "step", "trouble"]  # a result of the loop; a step towards one; a problem
 
 
@@ -34,7 +34,7 @@ class EventRow(StateRecord):
     type: str
     timestamp: float  # unix seconds
     source: str
-    event_id: str  # of a transition: seq.index, the same on every node; otherwise node/boot id/number
+    event_id: str  # seq.index for a transition, the same on every node; otherwise node/boot id/number
     payload: Mapping[str, object]
     weight: Importance = "step"
     text: Line = ""  # the event as a sentence

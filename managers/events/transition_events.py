@@ -26,13 +26,13 @@ TypedPayloads = Iterator[tuple[DataEventType, Payload]]
 
 
 def derive_events(before: ClusterState, after: ClusterState, result: CommandResult) -> tuple[Event, ...]:
-    """The events of an accepted command, in order; a refused command has none."""
+    """Derive the events of an accepted command, in order. A refused command has none."""
     events: list[Event] = []
     for transition in result.transitions:
         for name, payload in _transition_payloads(transition, before, after):
-            known = {key: value for key, value in payload.items() if value is not None}
+            known_fields = {key: value for key, value in payload.items() if value is not None}
             metadata = {"at": after.now, "source": SOURCE, "seq": result.seq, "index": len(events)}
-            events.append(EVENTS[name].model_validate({**known, **metadata}))
+            events.append(EVENTS[name].model_validate({**known_fields, **metadata}))
     return tuple(events)
 
 
@@ -62,11 +62,11 @@ def _settings_events(revision: SettingsRevision) -> TypedPayloads:
 
 
 def _split_changes(revision: SettingsRevision) -> list[str]:
-    """All changes of a revision, in as few texts as fit into events."""
+    """Join the changes of a revision into as few texts as possible, each short enough for an event."""
     texts: list[str] = []
     for change in revision.changes:
-        if texts and len(joined := f"{texts[-1]}, {change}") <= TEXT_MAX:
-            texts[-1] = joined
+        if texts and len(f"{texts[-1]}, {change}") <= TEXT_MAX:
+            texts[-1] += f", {change}"
         else:
             texts.append(change)
     return texts or [revision.summary]
@@ -91,8 +91,8 @@ def _job_queued_events(job: Job, _before: ClusterState, _after: ClusterState) ->
 
 
 def _job_leased_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    more = {"node_id": job.node, "fence": job.fence, "attempt": job.attempts + 1}
-    yield DataEventType.WORK_CLAIMED, {**_job_payload(job), **more}
+    lease = {"node_id": job.node, "fence": job.fence, "attempt": job.attempts + 1}
+    yield DataEventType.WORK_CLAIMED, {**_job_payload(job), **lease}
 
 
 def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
@@ -106,8 +106,8 @@ def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -
 
 
 def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) -> TypedPayloads:
-    took_s = None if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
-    yield DataEventType.WORK_COMPLETED, {**_job_payload(job), "node_id": job.node, "duration_seconds": took_s}
+    duration_s = None if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
+    yield DataEventType.WORK_COMPLETED, {**_job_payload(job), "node_id": job.node, "duration_seconds": duration_s}
     match job.outcome:
         case tasks.TrainingOutcome() as run:
             payload: Payload = {
@@ -116,7 +116,7 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
                 "steps": run.steps,
                 "samples_trained": run.samples_total,
                 "final_loss": run.losses.get("total"),
-                "duration_seconds": took_s,
+                "duration_seconds": duration_s,
             }
             yield DataEventType.TRAINING_COMPLETED, {**_training_payload(job), **payload}
         case tasks.GauntletOutcome() as gauntlet:
@@ -129,19 +129,23 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
 
 
 def _rating_events(job: Job, before: ClusterState, rating: RatingOutcome) -> TypedPayloads:
-    """Released clients skip an event with an unknown field, so only CHAMPION_RATED has the result and the bound."""
+    """Yield ELO_UPDATED and CHAMPION_RATED for a finished rating job.
+
+    Released clients skip an event with an unknown field, so only CHAMPION_RATED has the result and the bound.
+    """
     assert isinstance(job.task, RatingTask)
     sha256 = job.task.model
     learner = before.learner(job.game)
-    earlier = learner.ladder_ratings.get(sha256)
+    previous_rating = learner.ladder_ratings.get(sha256)
     update: Payload = {
         "config_key": job.game,
         "model_id": sha256,
         "new_elo": rating.elo,
-        "previous_elo": None if earlier is None else earlier.elo,
+        "previous_elo": None if previous_rating is None else previous_rating.elo,
         "games_played": rating.games,
     }
     yield DataEventType.ELO_UPDATED, update
+
     result = rating.vs_bundled
     payload: Payload = {
         "config_key": job.game,
@@ -166,13 +170,14 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
     if job.task.form.dry_run:  # a subscriber might promote the net
         return
     rates = {matchup.opponent: matchup.share for matchup in outcome.rows}
-    shared: Payload = {
+    common_fields: Payload = {
         "config_key": job.game,
         "model_sha256": job.task.candidate,
         "vs_random_rate": rates.get("random"),
         "vs_heuristic_rate": rates.get("heuristic"),
         "vs_previous_rate": rates.get("champion"),
     }
+
     passed = outcome.verdict == "passed"
     matchups: list[tasks.OpponentResult | tasks.AblationResult] = [*outcome.rows, *outcome.ablations]
     games = sum(matchup.games for matchup in matchups)
@@ -184,28 +189,29 @@ def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
         "win_rate": sum(matchup.wins for matchup in matchups) / games,
         "opponent_results": shares,
         "passed": passed,
-        "elo": next((it.elo for it in outcome.ratings if it.sha256 == job.task.candidate), None),
+        "elo": next((rating.elo for rating in outcome.ratings if rating.sha256 == job.task.candidate), None),
     }
-    yield DataEventType.EVALUATION_COMPLETED, {**shared, **results}
+    yield DataEventType.EVALUATION_COMPLETED, {**common_fields, **results}
+
     if not passed:
         gate = job.task.form
         reason = outcome.reason or NO_REASON
         thresholds = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
-        yield DataEventType.MODEL_PROMOTION_FAILED, {**shared, "reason": reason, "thresholds": thresholds}
+        yield DataEventType.MODEL_PROMOTION_FAILED, {**common_fields, "reason": reason, "thresholds": thresholds}
 
 
 def _elo_events(job: Job, before: ClusterState, outcome: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
-    """An ELO_UPDATED event for each known net whose rating on the old scale has changed."""
+    """Yield an ELO_UPDATED event for each known net whose rating on the old scale has changed."""
     assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
     learner = before.learner(job.game)
     if learner.ladder_ratings or job.task.search < learner.rated_search:
         return
     is_comparable = learner.is_elo_comparable(job.task.search)
-    known = {(it.sha256, it.sims): it.elo for it in learner.ratings} if is_comparable else {}
+    previous_elos = {(rating.sha256, rating.sims): rating.elo for rating in learner.ratings} if is_comparable else {}
     for rating in outcome.ratings:
-        earlier = known.get((rating.sha256, rating.sims))
-        if rating.sha256 in learner.nets and rating.elo != earlier:
-            payload: Payload = {"model_id": rating.sha256, "new_elo": rating.elo, "previous_elo": earlier}
+        previous_elo = previous_elos.get((rating.sha256, rating.sims))
+        if rating.sha256 in learner.nets and rating.elo != previous_elo:
+            payload: Payload = {"model_id": rating.sha256, "new_elo": rating.elo, "previous_elo": previous_elo}
             yield DataEventType.ELO_UPDATED, {"config_key": job.game, **payload}
 
 
@@ -247,11 +253,11 @@ def _job_lost_events(job: Job, _before: ClusterState, _after: ClusterState) -> T
 
 
 def _new_games_events(game: str, before: ClusterState, after: ClusterState) -> TypedPayloads:
-    earlier = before.learner(game).total_data
-    now = after.learner(game).total_data
-    if now.games > earlier.games:
-        payload: Payload = {"games_completed": now.games - earlier.games, "total_games": now.games}
-        payload |= {"samples": now.rows - earlier.rows, "model_id": after.learner(game).current}
+    old_total = before.learner(game).total_data
+    new_total = after.learner(game).total_data
+    if new_total.games > old_total.games:
+        payload: Payload = {"games_completed": new_total.games - old_total.games, "total_games": new_total.games}
+        payload |= {"samples": new_total.rows - old_total.rows, "model_id": after.learner(game).current}
         yield DataEventType.SELFPLAY_COMPLETE, {"config_key": game, **payload}
 
 
@@ -264,16 +270,16 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
     learner = after.learner(game)
     reign = learner.current_reign
     assert reign is not None, "a promotion begins one"
-    new = elo_with_margin(learner, reign.sha256)
-    old = elo_with_margin(learner, reign.replaced)
+    new_elo, _ = elo_with_margin(learner, reign.sha256) or (None, None)
+    old_elo, _ = elo_with_margin(learner, reign.replaced) or (None, None)
     payload: Payload = {
         "config_key": game,
         "model_sha256": reign.sha256,
         "model_path": f"models/canonical_{game}.pth",
         "version": learner.nets[reign.sha256].version or None,
-        "new_elo": None if new is None else new[0],
-        "previous_elo": None if old is None else old[0],
-        "elo_delta": None if new is None or old is None else new[0] - old[0],
+        "new_elo": new_elo,
+        "previous_elo": old_elo,
+        "elo_delta": None if new_elo is None or old_elo is None else new_elo - old_elo,
         "promoted_at": reign.at,
         "supersedes": reign.replaced,
         "forced": reign.kind == "manual",
@@ -299,11 +305,12 @@ def _regression_events(game: str, metrics: Mapping[str, float | None]) -> TypedP
     drop = metrics.get("drop_elo")
     if drop is None:
         return
-    severity = next((name for name, least in SEVERITIES if drop >= least), "minor")
+    severity = next((name for name, drop_min in SEVERITIES if drop >= drop_min), "minor")
     yield DataEventType.REGRESSION_DETECTED, {"config_key": game, "severity": severity, "elo_drop": drop}
 
 
-SEVERITIES = (("critical", 75.0), ("severe", 50.0), ("moderate", 35.0))  # Elo lost; below that it is minor
+# The least Elo drop of each severity; a smaller drop is minor.
+SEVERITIES = (("critical", 75.0), ("severe", 50.0), ("moderate", 35.0))
 JOB_EVENTS: Mapping[TransitionKind, Callable[[Job, ClusterState, ClusterState], TypedPayloads]] = {
     TransitionKind.JOB_QUEUED: _job_queued_events,
     TransitionKind.JOB_LEASED: _job_leased_events,

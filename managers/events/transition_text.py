@@ -23,20 +23,20 @@ WeightedText = tuple[Importance, str]
 def describe_transitions(state: ClusterState, result: CommandResult) -> Iterator[ActivityLine]:
     """Describe each transition of a command, given the state after it."""
     for transition in result.transitions:
-        weight, text = _describe_transition(state, transition)
+        importance, text = _describe_transition(state, transition)
         yield ActivityLine(
             at=state.now,
             event=transition.what.value,
             game=transition.game,
             job=transition.job,
             node=transition.node,
-            weight=weight,
+            weight=importance,
             text=text,
         )
 
 
 def format_net_name(learner: Learner, sha256: str | None) -> str:
-    """A net by its version, as on every page, and by its digest, because nets of one parent share a version."""
+    """Name a net by its version and its digest. The digest is needed because nets of one parent share a version."""
     version = None if sha256 is None else learner.net_version(sha256)
     return f"v{version} ({short_digest(sha256)})" if version else short_digest(sha256)
 
@@ -64,38 +64,47 @@ def _describe_settings_change(revision: SettingsRevision) -> WeightedText:
     return "outcome", f"settings changed by {revision.origin.by}: {revision.summary}"
 
 
-def _describe_job_transition(state: ClusterState, what: TransitionKind, job: Job, node: str | None) -> WeightedText:
-    name = partial(format_net_name, state.learner(job.game))
+def _describe_job_failure(kind: TransitionKind, job: Job, node: str | None) -> WeightedText:
+    location = "" if node is None else f" on {node}"
+    text = f"{job.id} {kind.removeprefix('job_')}{location}: {describe_job_end_reason(job)}"
+    was_requeued = job.status is JobStatus.QUEUED
+    if was_requeued:
+        text += "; it was queued again"
+    # A whole cluster that stops has no quorum left to record the end of its last jobs. Crashes have their own event.
+    is_routine = was_requeued and job.cause is JobEndCause.NODE_RESTARTED
+    importance: Importance = "step" if is_routine else "trouble"
+    return importance, text
+
+
+def _describe_job_transition(state: ClusterState, kind: TransitionKind, job: Job, node: str | None) -> WeightedText:
+    net_name = partial(format_net_name, state.learner(job.game))
     gauntlet = "dry run" if tasks.is_dry_run_gauntlet(job.task) else "gauntlet"
-    if what in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
-        again = "; it was queued again" if job.status is JobStatus.QUEUED else ""
-        where = "" if node is None else f" on {node}"
-        # Routine when a whole cluster stops, and has no quorum left to record its last jobs. Crashes have an event.
-        weight: Importance = "step" if again and job.cause is JobEndCause.NODE_RESTARTED else "trouble"
-        return weight, f"{job.id} {what.removeprefix('job_')}{where}: {describe_job_end_reason(job)}{again}"
+    if kind in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
+        return _describe_job_failure(kind, job, node)
+
     match job.task, job.outcome:
         case _, tasks.GauntletOutcome() as outcome:
             assert isinstance(job.task, tasks.GauntletTask)
-            return "outcome", f"{gauntlet} of {name(job.task.candidate)}: {describe_verdict(outcome)}"
+            return "outcome", f"{gauntlet} of {net_name(job.task.candidate)}: {describe_verdict(outcome)}"
         case RatingTask(model=model), RatingOutcome() as rating:
-            return "outcome", f"{name(model)} {describe_rating(rating)}"
+            return "outcome", f"{net_name(model)} {describe_rating(rating)}"
         case tasks.TrainingTask(size=str(smaller), rival_size=str(larger)), tasks.TrainingOutcome() as outcome:
             return "outcome", _describe_net_growth(smaller, larger, outcome.arch)
         case _, tasks.TrainingOutcome() as outcome:
-            losses = ", ".join(f"{name} {value:.3f}" for name, value in sorted(outcome.losses.items()))
+            losses = ", ".join(f"{loss} {value:.3f}" for loss, value in sorted(outcome.losses.items()))
             candidate = short_digest(outcome.candidate)
             return "step", f"trained {candidate}: {outcome.steps} steps, {losses or 'no validation'}"
-        case tasks.GauntletTask() as task, _ if what is TransitionKind.JOB_STARTED:
-            return "outcome", f"{gauntlet} of {name(task.candidate)} started"
-        case tasks.TrainingTask() as task, _ if what is TransitionKind.JOB_STARTED:
+        case tasks.GauntletTask() as task, _ if kind is TransitionKind.JOB_STARTED:
+            return "outcome", f"{gauntlet} of {net_name(task.candidate)} started"
+        case tasks.TrainingTask() as task, _ if kind is TransitionKind.JOB_STARTED:
             if _may_have_run_before(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
-            parent = name(task.parent) if task.parent else "random weights"
+            parent = net_name(task.parent) if task.parent else "random weights"
             contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
             return "outcome", f"training started: {task.steps:,} steps from {parent}{contest}"
         case _:
             reason = f": {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
-            return "step", f"{job.id} {what.removeprefix('job_')}{reason}"
+            return "step", f"{job.id} {kind.removeprefix('job_')}{reason}"
 
 
 def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
@@ -105,12 +114,12 @@ def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
 
 
 def describe_rating(rating: RatingResult) -> str:
-    """The predicate of a sentence about a rated net: its direct result, then its Elo."""
+    """Describe a net's result against the bundled net and its Elo, as words that follow the net's name."""
     return f"{rating.vs_bundled.summary}, Elo {format_elo(rating.elo, rating.margin, rating.bound)}"
 
 
 def describe_verdict(outcome: tasks.GauntletOutcome) -> str:
-    """The verdict of a gauntlet with its reason."""
+    """Describe the verdict of a gauntlet with its reason."""
     if outcome.verdict == "passed":
         opponents: list[str] = [matchup.opponent for matchup in outcome.rows]
         opponents += [OpponentRole(ablation.opponent).label for ablation in outcome.ablations]
@@ -146,10 +155,10 @@ def _describe_promotion(learner: Learner) -> WeightedText:
 
 
 def _describe_rollback(learner: Learner) -> WeightedText:
-    last = learner.rollbacks[-1]
+    rollback = learner.rollbacks[-1]
     return "trouble", (
-        f"champion {format_net_name(learner, last.from_sha256)} was rolled back ({last.trigger}): {last.reason}; "
-        f"{format_net_name(learner, last.to_sha256)} is champion again"
+        f"champion {format_net_name(learner, rollback.from_sha256)} was rolled back ({rollback.trigger}): "
+        f"{rollback.reason}; {format_net_name(learner, rollback.to_sha256)} is champion again"
     )
 
 

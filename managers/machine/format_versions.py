@@ -37,7 +37,7 @@ class FormatVersions(BaseModel):
 def check_and_record_versions(folder: NodeFolder) -> None:
     """Check the versions in a locked folder, and record those that are missing.
 
-    StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.
+    Raise StorageError if a newer release has changed a format, so that this one would misread or overwrite the file.
     """
     stored = _read_versions(folder)
     for name, version in stored.items():
@@ -46,7 +46,9 @@ def check_and_record_versions(folder: NodeFolder) -> None:
                 f"{folder.root / name} has format version {version}, but RingRift {VERSION} reads only up to "
                 f"{FILE_VERSIONS[name]}: upgrade this node"
             )
-    if (versions := {**FILE_VERSIONS, **stored}) != stored:
+
+    versions = {**FILE_VERSIONS, **stored}
+    if versions != stored:
         try:
             write_atomic(folder.formats_file, FormatVersions(versions=versions).model_dump_json(indent=1).encode())
         except StorageError as error:  # a missing entry means version 1, so a full disk need not stop the node

@@ -22,16 +22,17 @@ from managers.machine.driver_diagnosis import explain_cuda_failure, explain_unus
 from ringrift_core.config.environment import visible_gpus
 from ringrift_core.system.cgroups import FS_ROOT
 
-GPUS_MAX = 64  # of one machine; further ones are ignored
-WAIT_S = 3.0  # for a response; without persistence mode the first one takes seconds
-RETRY_S = 60.0  # until a driver that was missing or failed is queried again
+GPUS_MAX = 64  # further GPUs of a machine are ignored
+WAIT_S = 3.0  # how long to wait for the driver; without persistence mode its first response takes seconds
+RETRY_S = 60.0  # a driver that was missing or failed is queried again after this time
 NO_DRIVER = (pynvml.NVML_ERROR_LIBRARY_NOT_FOUND, pynvml.NVML_ERROR_DRIVER_NOT_LOADED)  # a machine without GPUs
+# These errors mean that a value is unknown, but the device works.
 NO_VALUE = (
     pynvml.NVML_ERROR_NOT_SUPPORTED,  # memory where it is shared with the CPU, load and heat of a slice
-    pynvml.NVML_ERROR_FUNCTION_NOT_FOUND,  # by an old driver
+    pynvml.NVML_ERROR_FUNCTION_NOT_FOUND,  # the driver is old
     pynvml.NVML_ERROR_NO_PERMISSION,  # in a container that has a slice of a GPU
     pynvml.NVML_ERROR_NOT_FOUND,  # no slice with this index
-)  # the value is unknown, but the device works
+)
 # The thermal reasons for which a device runs slower than it could
 HEAT = pynvml.nvmlClocksEventReasonSwThermalSlowdown | pynvml.nvmlClocksEventReasonHwThermalSlowdown
 SLICE = re.compile("MIG-(GPU-)?[0-9a-f-]{36}(/[0-9]+/[0-9]+)?")  # whole names, as nvidia-smi -L lists them
@@ -67,7 +68,7 @@ class NvmlProtocol(Protocol):
 class Gpu:
     """A GPU, or a slice of one; values that the driver does not report are None."""
 
-    index: int  # among all of the machine in PCI bus order, counting each slice
+    index: int  # its position on the machine in PCI bus order, counting each slice
     name: str = ""
     uuid: str = ""  # CUDA_VISIBLE_DEVICES accepts it in place of the index
     memory_bytes: int | None = None
@@ -83,7 +84,7 @@ class Gpu:
 class GpuProcess:
     """A process that computes on a GPU."""
 
-    uuid: str  # of the GPU
+    uuid: str  # the UUID of the GPU
     pid: int  # as the driver counts; in a container that may be the number outside it
     name: str = ""  # "": the driver does not report it
     memory_bytes: int | None = None
@@ -104,7 +105,7 @@ class GpuSnapshot:
 
 
 class GpuProbe:
-    """Reads the GPUs from NVML; for one thread at a time, which may be blocked for up to WAIT_S."""
+    """Reads the GPUs from NVML. It is not thread-safe, and a call may block for up to WAIT_S."""
 
     def __init__(
         self,
@@ -116,23 +117,29 @@ class GpuProbe:
         root: Path = FS_ROOT,
         programs: bool = False,
     ) -> None:
-        """`visible` is this process's CUDA_VISIBLE_DEVICES; None: all GPUs are visible. `programs`: list them, too."""
+        """Create a probe without querying the driver.
+
+        `visible` is this process's CUDA_VISIBLE_DEVICES, or None if all GPUs are visible. If `programs` is set,
+        snapshots also list the processes on the GPUs.
+        """
         self._monotonic = monotonic
         self.visible = visible
         self._nvml = nvml
         self._wait_s = wait_s
         self._root = root
         self._with_programs = programs
-        self._ready = False
-        self._retry_at = self._files_at = monotonic()  # of the next query of a failed driver, and check of its files
+        self._is_initialized = False
+        now = monotonic()
+        self._retry_at = now  # when a failed driver is next queried
+        self._check_files_at = now  # when the driver's files are next checked
         self._cuda_problem = ""  # why jobs cannot compute although the driver responds
         self._reader: threading.Thread | None = None
         self._latest = GpuSnapshot()
 
     def look(self) -> GpuSnapshot:
-        """The GPUs now; while the driver hangs, the last known ones and the problem in `trouble`."""
+        """Return the current GPUs. While the driver hangs, return the last known ones with the problem in `trouble`."""
         if self._reader is None or not self._reader.is_alive():
-            if not self._ready and self._monotonic() < self._retry_at:
+            if not self._is_initialized and self._monotonic() < self._retry_at:
                 return self._latest
             # a daemon, so that it never delays an exit
             self._reader = threading.Thread(target=self._query_driver, daemon=True, name="gpu-probe")
@@ -146,8 +153,9 @@ class GpuProbe:
     def _query_driver(self) -> None:
         try:
             devices = self._list_devices()
-            if self._monotonic() >= self._files_at:
-                self._cuda_problem, self._files_at = explain_cuda_failure(self._root), self._monotonic() + RETRY_S
+            if self._monotonic() >= self._check_files_at:
+                self._cuda_problem = explain_cuda_failure(self._root)
+                self._check_files_at = self._monotonic() + RETRY_S
             programs = self._list_processes(devices) if self._with_programs else ()
             self._latest = GpuSnapshot(devices, self._cuda_problem if devices else "", programs)
         except FAILURES as error:
@@ -156,16 +164,16 @@ class GpuProbe:
             self._retry_at = self._monotonic() + RETRY_S
 
     def _explain_error(self, error: Exception) -> str:
-        """Why no GPUs are available; "" if none are expected."""
+        """Explain why no GPUs are available. Return "" if none are expected."""
         if self.visible is not None and not self.visible.strip():  # the user wants none
             return ""
-        value = error.value if isinstance(error, pynvml.NVMLError) else None
-        if value == pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH:
+        error_code = error.value if isinstance(error, pynvml.NVMLError) else None
+        if error_code == pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH:
             return explain_version_mismatch(self._library_version(), self._root)
-        return explain_unusable_gpus(self._root) or ("" if value in NO_DRIVER else f"NVML: {error}")
+        return explain_unusable_gpus(self._root) or ("" if error_code in NO_DRIVER else f"NVML: {error}")
 
     def _library_version(self) -> str:
-        """The version of the installed driver, such as 550.107.02; "" if its library does not report it."""
+        """Return the version of the installed driver, such as 550.107.02, or "" if its library does not report it."""
         try:
             first, _, rest = self._nvml.nvmlSystemGetNVMLVersion().partition(".")
         except FAILURES:
@@ -173,9 +181,9 @@ class GpuProbe:
         return rest if first.isdecimal() and int(first) < DRIVER_MAJOR_MIN else f"{first}.{rest}"
 
     def _list_devices(self) -> tuple[Gpu, ...]:
-        if not self._ready:
+        if not self._is_initialized:
             self._nvml.nvmlInit()
-            self._ready = True
+            self._is_initialized = True
         devices: list[Gpu] = []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
@@ -184,18 +192,19 @@ class GpuProbe:
             except FAILURES as error:
                 devices.append(Gpu(len(devices), trouble=describe_nvml_error(error)))
                 continue
-            for each in handles:
-                devices.append(self._read_device(len(devices), each))
+            for device_handle in handles:
+                devices.append(self._read_device(len(devices), device_handle))
         return filter_visible_gpus(tuple(devices[:GPUS_MAX]), self.visible)
 
     def _mig_handles(self, device: Any) -> list[Any]:  # noqa: ANN401 - the library's handles
-        """Handles of the slices into which a GPU is split; none for a whole GPU, or when they are not reported."""
+        """Return the handles of a GPU's slices. There are none if it is not split, or they are not reported."""
         mode = query_or_none(lambda: self._nvml.nvmlDeviceGetMigMode(device))
-        if mode is None or not mode[0]:
+        if mode is None or not mode[0]:  # NVML returns the current mode and the pending one
             return []
         count = query_or_none(lambda: self._nvml.nvmlDeviceGetMaxMigDeviceCount(device)) or 0
         query = self._nvml.nvmlDeviceGetMigDeviceHandleByIndex
-        return [it for index in range(count) if (it := query_or_none(partial(query, device, index))) is not None]
+        handles = (query_or_none(partial(query, device, index)) for index in range(count))
+        return [handle for handle in handles if handle is not None]
 
     def _read_device(self, index: int, handle: Any) -> Gpu:  # noqa: ANN401
         gpu = Gpu(index)
@@ -219,7 +228,7 @@ class GpuProbe:
         )
 
     def _compute_mode(self, handle: Any) -> int | None:  # noqa: ANN401
-        """None where the driver reports none, as for a slice."""
+        """Return the compute mode, or None if the driver reports none, as for a slice."""
         try:
             return self._nvml.nvmlDeviceGetComputeMode(handle)
         except pynvml.NVMLError as error:
@@ -228,24 +237,27 @@ class GpuProbe:
             return None
 
     def _read_temperature(self, handle: Any) -> int | None:  # noqa: ANN401
-        """The temperature; drivers before version 570 know only the older function."""
+        """Read the temperature in Celsius. Drivers before version 570 have only the older function."""
         nvml = self._nvml
         sensor = pynvml.NVML_TEMPERATURE_GPU
         celsius: int | None = query_or_none(lambda: nvml.nvmlDeviceGetTemperatureV(handle, sensor))
         return query_or_none(lambda: nvml.nvmlDeviceGetTemperature(handle, sensor)) if celsius is None else celsius
 
     def _list_processes(self, devices: tuple[Gpu, ...]) -> tuple[GpuProcess, ...]:
-        """The processes that compute on these devices, as far as the driver reports; slices are left out."""
-        known = {gpu.uuid for gpu in devices}
+        """List the processes that the driver reports on these devices. Slices are left out."""
+        uuids = {gpu.uuid for gpu in devices}
         processes = []
         for gpu_index in range(min(self._nvml.nvmlDeviceGetCount(), GPUS_MAX)):
             try:
                 handle = self._nvml.nvmlDeviceGetHandleByIndex(gpu_index)
                 uuid = self._nvml.nvmlDeviceGetUUID(handle)
-                running = self._nvml.nvmlDeviceGetComputeRunningProcesses(handle) if uuid in known else []
+                running = self._nvml.nvmlDeviceGetComputeRunningProcesses(handle) if uuid in uuids else []
             except FAILURES:
                 continue
-            processes += [GpuProcess(uuid, it.pid, self._process_name(it.pid), it.usedGpuMemory) for it in running]
+            processes += [
+                GpuProcess(uuid, process.pid, self._process_name(process.pid), process.usedGpuMemory)
+                for process in running
+            ]
         return tuple(processes)
 
     def _process_name(self, pid: int) -> str:
@@ -256,26 +268,26 @@ class GpuProbe:
 
     def _shut_down_nvml(self) -> None:
         """Shut NVML down, so that the next call initialises it again; a replaced driver responds only then."""
-        if self._ready:
-            self._ready = False
+        if self._is_initialized:
+            self._is_initialized = False
             with suppress(*FAILURES):
                 self._nvml.nvmlShutdown()
 
 
 def create_gpu_probe() -> GpuProbe:
-    """A probe for the GPUs that this process may use."""
+    """Create a probe for the GPUs that this process may use."""
     return GpuProbe(time.monotonic, visible=visible_gpus())
 
 
 def describe_nvml_error(error: Exception) -> str:
-    """Describe why a device cannot be used; raises the error again when it concerns the whole library."""
+    """Describe why a device cannot be used. An error that concerns the whole library is raised again."""
     if isinstance(error, pynvml.NVMLError) and error.value == pynvml.NVML_ERROR_UNINITIALIZED:
         raise error
     return f"NVML: {error}"
 
 
 def query_or_none(query: Callable[[], Any]) -> Any:  # noqa: ANN401 - one of the library's records
-    """Call NVML; None when this device does not report the value."""
+    """Run an NVML query. Return None if the device does not report the value."""
     try:
         return query()
     except pynvml.NVMLError as error:

@@ -23,8 +23,8 @@ from ringrift_core.storage import is_read_error, read_bounded, write_atomic
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
 GPU_UUID_PREFIX = "GPU-"  # slices (MIG-...) get new names whenever a GPU is divided
-PERIOD_S = 300.0  # over which the load of a GPU is averaged: games and training runs begin and end within minutes
-IDLE_SHARE = 0.3  # of the time in which a GPU with jobs computes: below it, most of the GPU is wasted
+PERIOD_S = 300.0  # the load is averaged over this period, because games and runs begin and end within minutes
+IDLE_SHARE = 0.3  # a GPU with jobs is mostly wasted if it computes for less than this share of the time
 
 logger = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ class GpuJobAllocation:
 
     jobs: Mapping[int, int] = field(default_factory=dict)  # by index of the GPU: jobs whose nets have computed there
     slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
-    cores: int = 1  # of the node
+    cores: int = 1  # the number of the node's cores
 
 
 NO_USE = GpuJobAllocation()
@@ -60,33 +60,33 @@ NO_USE = GpuJobAllocation()
 class _LoadWindow:
     """The load of a GPU since some time, and its average over the period before."""
 
-    began: float
+    started_at: float
     percents: list[float] = field(default_factory=list)
-    before: float | None = None  # percent
+    previous_percent: float | None = None
 
 
 class GpuInventory:
-    """Remembers a machine's GPUs in a file, so that a missing one is noticed; not for the event loop's thread."""
+    """Remembers a machine's GPUs in a file, so that a missing one is noticed. It blocks on the disk."""
 
     def __init__(self, path: Path, visible: str | None) -> None:
-        """`path` is the file; without its folder nothing is written."""
+        """Load the inventory from `path`. Changes are saved only if its folder exists."""
         self._path = path
-        self._known = read_gpu_inventory(path)
-        if self._known.visible != visible:
-            self._known = GpuInventoryFile(visible=visible)
+        self._inventory = read_gpu_inventory(path)
+        if self._inventory.visible != visible:
+            self._inventory = GpuInventoryFile(visible=visible)
 
     def update_and_find_missing(self, devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
         """Record the present GPUs, and return those that are missing. `now` is in unix seconds."""
-        gpus = update_known_gpus(self._known.gpus, devices, now)
-        if gpus != self._known.gpus:
-            self._known = self._known.model_copy(update={"gpus": gpus})
+        gpus = update_known_gpus(self._inventory.gpus, devices, now)
+        if gpus != self._inventory.gpus:
+            self._inventory = self._inventory.model_copy(update={"gpus": gpus})
             self._save()
-        return tuple(it for it in gpus if it.missing_since is not None)
+        return tuple(gpu for gpu in gpus if gpu.missing_since is not None)
 
     def _save(self) -> None:
         if self._path.parent.is_dir():
             with suppress(StorageError):  # the GPUs are then remembered until this process ends
-                write_atomic(self._path, self._known.model_dump_json().encode())
+                write_atomic(self._path, self._inventory.model_dump_json().encode())
 
 
 class GpuProblemDetector:
@@ -98,25 +98,32 @@ class GpuProblemDetector:
         monotonic: Callable[[], float] = time.monotonic,
         clock: Callable[[], float] = lambda: datetime.now(UTC).timestamp(),
     ) -> None:
-        """`known` are the GPUs that the machine had before; None: nothing is remembered."""
-        self._known = known
+        """Create a detector. Without `known`, the inventory of earlier GPUs, it cannot notice missing ones."""
+        self._inventory = known
         self._monotonic = monotonic
         self._clock = clock
         self._periods: dict[int, _LoadWindow] = {}
 
     def find_conditions(self, gpus: GpuSnapshot, use: GpuJobAllocation = NO_USE) -> Iterator[Condition]:
-        """What is wrong now."""
+        """Yield the conditions of the GPUs in a new snapshot."""
         if gpus.trouble:
             yield Condition(type=ConditionType.GPU_DEGRADED, message=gpus.trouble)
             return
+
         broken = [gpu for gpu in gpus.devices if gpu.trouble]
         for gpu in broken:
             text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
             yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=gpu.index)
-        if self._known is not None and not broken:
-            gone = self._known.update_and_find_missing(gpus.devices, self._clock())
-            if gone:
-                yield Condition(type=ConditionType.GPU_DEGRADED, message=describe_missing_gpus(gone), value=len(gone))
+
+        if self._inventory is not None and not broken:
+            missing_gpus = self._inventory.update_and_find_missing(gpus.devices, self._clock())
+            if missing_gpus:
+                yield Condition(
+                    type=ConditionType.GPU_DEGRADED,
+                    message=describe_missing_gpus(missing_gpus),
+                    value=len(missing_gpus),
+                )
+
         loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
         idle = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle:
@@ -124,32 +131,38 @@ class GpuProblemDetector:
             yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=min(idle.values()) / 100)
 
     def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
-        """How busy a GPU was in the last whole period, in percent; None if it had no job, or its load is unknown."""
+        """Record a GPU's load, and return its average over the last whole period, in percent.
+
+        Return None until the GPU has had jobs and a known load for a whole period.
+        """
         if not jobs or gpu.trouble or gpu.busy_percent is None:
             self._periods.pop(gpu.index, None)
             return None
         now = self._monotonic()
         period = self._periods.setdefault(gpu.index, _LoadWindow(now))
         period.percents.append(gpu.busy_percent)
-        if now - period.began >= PERIOD_S:
+        if now - period.started_at >= PERIOD_S:
             average = sum(period.percents) / len(period.percents)
-            self._periods[gpu.index] = period = _LoadWindow(now, before=average)
-        return period.before
+            period = _LoadWindow(now, previous_percent=average)
+            self._periods[gpu.index] = period
+        return period.previous_percent
 
 
 def update_known_gpus(known: Sequence[KnownGpu], devices: Sequence[Gpu], now: float) -> tuple[KnownGpu, ...]:
-    """The known GPUs after a probe that has found `devices`; pure."""
-    present = {it.uuid: KnownGpu(uuid=it.uuid, name=it.name) for it in devices if it.uuid.startswith(GPU_UUID_PREFIX)}
-    gone = [
-        it.model_copy(update={"missing_since": now if it.missing_since is None else it.missing_since})
-        for it in known
-        if it.uuid not in present
+    """Merge the probed `devices` into the known GPUs: mark absent ones as missing, and forget them after FORGET_S."""
+    present = {
+        gpu.uuid: KnownGpu(uuid=gpu.uuid, name=gpu.name) for gpu in devices if gpu.uuid.startswith(GPU_UUID_PREFIX)
+    }
+    missing_gpus = [
+        gpu.model_copy(update={"missing_since": now if gpu.missing_since is None else gpu.missing_since})
+        for gpu in known
+        if gpu.uuid not in present
     ]
-    return (*present.values(), *(it for it in gone if now - (it.missing_since or now) < FORGET_S))
+    return (*present.values(), *(gpu for gpu in missing_gpus if now - (gpu.missing_since or now) < FORGET_S))
 
 
 def read_gpu_inventory(path: Path) -> GpuInventoryFile:
-    """The GPUs in a file; none if it is missing or damaged."""
+    """Read the inventory file. A missing or damaged file counts as empty."""
     try:
         return GpuInventoryFile.model_validate_json(read_bounded(path, BYTES_MAX))
     except (StorageError, ValidationError) as error:
@@ -159,26 +172,30 @@ def read_gpu_inventory(path: Path) -> GpuInventoryFile:
 
 
 def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
-    """The text about GPUs that the machine had before; "" for none."""
+    """Describe the GPUs that have disappeared. Return "" if there are none."""
     if not gone:
         return ""
-    names = ", ".join(f"{it.name} ({it.uuid[:12]})" for it in gone[:2])
+    names = ", ".join(f"{gpu.name} ({gpu.uuid[:12]})" for gpu in gone[:2])
     more = f" and {len(gone) - 2} more" if len(gone) > 2 else ""
+    subject = "a GPU" if len(gone) == 1 else f"{len(gone)} GPUs"
     return (
-        f"{'a GPU' if len(gone) == 1 else f'{len(gone)} GPUs'} of this machine disappeared: {names}{more}; check "
+        f"{subject} of this machine disappeared: {names}{more}; check "
         "dmesg and restart the machine; a card that is still missing after that is loose, unpowered or broken"
     )
 
 
 def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: int) -> str:
-    """The text about GPUs that idle although they have jobs; `idle` has their load by index, `gpus` counts all."""
+    """Describe GPUs that are idle although they have jobs. `idle` has their load by index; `gpus` counts all GPUs."""
     jobs = max(use.jobs[index] for index in idle)
     low = f"{min(idle.values()):.0f}"
     high = f"{max(idle.values()):.0f}"
     percent = low if low == high else f"{low} to {high}"
-    which = f"GPU {next(iter(idle))} was" if len(idle) == 1 else f"{len(idle)} GPUs were"
-    whose = "1 job" if jobs == 1 else f"{jobs} jobs"
-    had = f"{which} busy for only {percent} % of the last 5 minutes with {whose}{' each' if len(idle) > 1 else ''}"
+    subject = f"GPU {next(iter(idle))} was" if len(idle) == 1 else f"{len(idle)} GPUs were"
+    jobs_text = "1 job" if jobs == 1 else f"{jobs} jobs"
+    if len(idle) > 1:
+        jobs_text += " each"
+    symptom = f"{subject} busy for only {percent} % of the last 5 minutes with {jobs_text}"
+
     if use.slots is not None and use.slots < use.cores // gpus:
-        return f"{had}; let more jobs share it: set jobs.gpu_slots_per_device to auto (it is {use.slots})"
-    return f"{had}; use a larger net (`ringrift net new`), or find the cause with `ringrift-p2p doctor --gpu`"
+        return f"{symptom}; let more jobs share it: set jobs.gpu_slots_per_device to auto (it is {use.slots})"
+    return f"{symptom}; use a larger net (`ringrift net new`), or find the cause with `ringrift-p2p doctor --gpu`"

@@ -11,27 +11,27 @@ from ringrift_core.system.resources import machine_cores
 BOOT_ID = "proc/sys/kernel/random/boot_id"
 PROCESSORS = "proc/cpuinfo"
 MODEL = re.compile(r"^model name\s*:\s*(.+)$", re.MULTILINE)
-NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # in names of processors
+NOISE = re.compile(r"\((R|TM|r|tm)\)|\b(CPU|Processor|[0-9]+-Core)\b|@.*$")  # uninformative parts of model names
 
 
 @dataclass(frozen=True, slots=True)
 class CpuAndBootInfo:
     """The processor and boot id of a machine."""
 
-    processor: str = ""  # its model; "": not known
-    cores: int = 0  # all of them, whatever this process may use
-    boot_id: str = ""  # of the running system, so the same for all containers on a machine; "": it has none
+    processor: str = ""  # the model name; "" if it is unknown
+    cores: int = 0  # all cores, including those that this process may not use
+    boot_id: str = ""  # the same for all containers on a machine; "" if the system has none
 
 
 def read_cpu_and_boot_id(root: Path = FS_ROOT) -> CpuAndBootInfo:
-    """The machine of this process; reads files."""
+    """Read the processor model, the number of cores and the boot id of this machine."""
     match = MODEL.search(_read_text(root / PROCESSORS))
     model = platform.machine() if match is None else NOISE.sub(" ", match[1])
     return CpuAndBootInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 
 def read_boot_id(root: Path = FS_ROOT) -> str:
-    """An id that changes with every boot of the machine; empty where the system has none."""
+    """Read the id that changes with every boot. Return "" if the system has none."""
     return _read_text(root / BOOT_ID).strip()
 
 

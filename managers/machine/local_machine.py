@@ -10,7 +10,10 @@ from managers.runtime.condition import Condition, ConditionType
 
 @dataclass(slots=True)
 class LocalMachine:
-    """The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER `history_conditions`."""
+    """The latest measurements of this node's machine.
+
+    The service RESOURCE_WATCH updates `resources`, and STATE_MANAGER updates `history_conditions`.
+    """
 
     pause: NodePause
     resources: ResourceSnapshot | None = None  # None before the first measurement
@@ -18,12 +21,12 @@ class LocalMachine:
 
     @property
     def unfit_message(self) -> str:
-        """Why it cannot run jobs; "" when it can, or before its first measurement."""
+        """Why the machine cannot run jobs, or "" if no reason is known."""
         return self.pause.reason or ("" if self.resources is None else self.resources.unfit)
 
     @property
     def unfit_reason(self) -> str:
-        """The same for programs (unschedulable_reasons.py)."""
+        """The reason code for `unfit_message` (see unschedulable_reasons.py)."""
         if (paused := self.pause.condition) is not None:
             return paused.reason
         return "" if self.resources is None else self.resources.unfit_reason
@@ -34,13 +37,15 @@ class LocalMachine:
         if self.resources is None:
             return ()
         is_full = self.resources.is_disk_low
-        trends = (it for it in self.history_conditions if not (is_full and it.type is ConditionType.DISK_FILLING))
+        trends = (
+            trend for trend in self.history_conditions if not (is_full and trend.type is ConditionType.DISK_FILLING)
+        )
         return (*self.resources.conditions, *trends)
 
     def memory_bytes(self) -> int | None:
-        """All its memory; None before the first measurement."""
+        """Return the total memory, or None before the first measurement."""
         return None if self.resources is None else self.resources.memory_bytes
 
     def gpus(self) -> tuple[Gpu, ...]:
-        """Its GPUs as last probed."""
+        """Return the GPUs as last probed."""
         return () if self.resources is None else self.resources.gpus.devices

@@ -31,7 +31,10 @@ class NodeFolder:
 
     @property
     def state_copy(self) -> Path:
-        """This node's copy of the state while it does not vote. In a folder: files in `raft/` are a log of its own."""
+        """This node's copy of the state while it does not vote.
+
+        It has its own subfolder, because any file directly in `raft/` is taken for the log of a single-node cluster.
+        """
         return self.log / "copy" / "state"
 
     @property
@@ -151,7 +154,7 @@ class NodeFolder:
 
     @property
     def shard_index(self) -> Path:
-        """The index of the shards that were made here and count, deleted ones included."""
+        """The index of the counted shards that this node has made, including deleted ones."""
         return self.root / "data" / "shards.sqlite"
 
     @property
@@ -196,7 +199,7 @@ class NodeFolder:
         return self.fetched / game
 
     def results(self, game: str) -> Path:
-        """The matches of a configuration, and its gauntlets below."""
+        """The folder with the match results of a configuration. Its gauntlets are in a subfolder."""
         return self.root / "data" / "results" / game
 
     def gauntlets(self, game: str) -> Path:

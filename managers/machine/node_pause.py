@@ -13,7 +13,7 @@ from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition
 from managers.runtime.unschedulable_reasons import PAUSED, PREEMPTED, unschedulable_condition
 
-FACT = "paused"  # key in the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end
+FACT = "paused"  # the StateManager key for the end of the pause: unix seconds, or ENDLESS
 ENDLESS = -1.0
 
 
@@ -21,7 +21,7 @@ class NodePause:
     """The pause of one node."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` gives unix seconds."""
+        """Start unpaused. `clock` returns unix seconds."""
         self._clock = clock
         self._until = 0.0
         self._is_preempted = False
@@ -29,7 +29,8 @@ class NodePause:
     @property
     def reason(self) -> str:
         """The message of `condition`; "" while the node is not paused."""
-        return "" if (condition := self.condition) is None else condition.message
+        condition = self.condition
+        return "" if condition is None else condition.message
 
     @property
     def is_paused_for_owner(self) -> bool:
@@ -53,7 +54,7 @@ class NodePause:
             self._until = math.inf if until == ENDLESS else until
 
     async def pause(self, store: StateManager, for_s: float | None) -> None:
-        """Pause for some seconds, or without an end (None); replaces an earlier pause."""
+        """Pause for `for_s` seconds, or indefinitely if it is None. This replaces an earlier pause."""
         until = math.inf if for_s is None else self._clock() + for_s
         await store.save_state({FACT: ENDLESS if for_s is None else until})
         self._until = until

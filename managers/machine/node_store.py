@@ -44,12 +44,12 @@ HOUR_S = 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
 REFUSALS_S = 7 * 24 * HOUR_S
 AHEAD_S = 2 * HOUR_S  # rows that are further ahead than this come from a clock that was set back since
-CODES_MAX = 100  # per hour; further ones count as OTHER
+CODES_MAX = 100  # this many refusal codes are counted per hour; further ones count as OTHER
 OTHER = "other"
-COUNT_MAX = 1 << 40  # of refusals that are added at once
+COUNT_MAX = 1 << 40  # at most this many refusals are added at once
 FACTS_MAX = 256
 NAME_CHARS_MAX = 100
-VALUE_BYTES_MAX = 1 << 16  # of a metadata value as JSON
+VALUE_BYTES_MAX = 1 << 16  # the limit on a metadata value, as JSON
 TIME_MAX = 1e12  # unix seconds
 BUSY_S = 5.0  # wait for a lock, which only a person who inspects the file should hold
 
@@ -65,24 +65,24 @@ class ResourceSample:
     disk_free_bytes: int
     memory_free_bytes: int
     cpu_percent: float
-    gpus: int = 0  # that could be used
+    gpus: int = 0  # the number of working GPUs
     gpu_memory_free_bytes: int | None = None  # sum over the GPUs
     gpu_busy_percent: float | None = None  # average over the GPUs
 
     @classmethod
-    def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
+    def of(cls, resources: ResourceSnapshot, at: float) -> "ResourceSample":
         """Make a sample from the resources measured at a time."""
-        working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
-        free = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
-        busy = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
+        working = [gpu for gpu in resources.gpus.devices if not gpu.trouble]
+        free_bytes = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
+        busy_percents = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
         return cls(
-            at,
-            found.disk_free_bytes,
-            found.memory_free_bytes,
-            found.cpu_percent,
-            len(working),
-            sum(free) if free else None,
-            sum(busy) / len(busy) if busy else None,
+            at=at,
+            disk_free_bytes=resources.disk_free_bytes,
+            memory_free_bytes=resources.memory_free_bytes,
+            cpu_percent=resources.cpu_percent,
+            gpus=len(working),
+            gpu_memory_free_bytes=sum(free_bytes) if free_bytes else None,
+            gpu_busy_percent=sum(busy_percents) / len(busy_percents) if busy_percents else None,
         )
 
 
@@ -90,7 +90,7 @@ class ResourceSample:
 class RefusedRequestCount:
     """How many requests the node refused with one error code in one hour."""
 
-    hour: int  # it begins at 3600 times this, in unix seconds
+    hour: int  # hours since the unix epoch
     code: str
     count: int
 
@@ -113,9 +113,9 @@ class NodeStore:
                 raise
             except sqlite3.DatabaseError as error:
                 self.close()
-                aside = self._move_damaged_file()
+                damaged_path = self._move_damaged_file()
                 self._connect()
-                return f"{self.path}: damaged ({error}); moved to {aside.name} and replaced by a new one"
+                return f"{self.path}: damaged ({error}); moved to {damaged_path.name} and replaced by a new one"
             except BaseException:
                 self.close()
                 raise
@@ -124,7 +124,7 @@ class NodeStore:
     def run_transaction(self, actions: Sequence[StoreAction]) -> None:
         """Run the actions in one transaction: all are on the disk when this returns, none when it raises.
 
-        InvalidArgumentError or PreconditionError when one of the actions is not allowed.
+        Raise InvalidArgumentError or PreconditionError if one of the actions is not allowed.
         """
         connection = self._require_connection()
         with translate_sqlite_errors(self.path, NAME, DAMAGED):
@@ -141,7 +141,7 @@ class NodeStore:
                 raise
 
     def read_metadata(self) -> dict[str, Json]:
-        """All metadata by name: the table node_meta."""
+        """Read all metadata entries, by name."""
         try:
             return {name: json.loads(value) for name, value in self._query("SELECT name, value FROM node_meta")}
         except (ValueError, TypeError) as error:
@@ -150,26 +150,26 @@ class NodeStore:
             ) from error
 
     def read_highest_epoch(self) -> int:
-        """The highest epoch that was ever seen, 0 before the first."""
+        """Read the highest epoch that was ever seen, or 0 if there is none."""
         rows = self._query("SELECT CAST(value AS INTEGER) FROM node_meta WHERE name = ?", EPOCH)
         return int(rows[0][0]) if rows else 0
 
     def read_resource_samples(self, since: float) -> tuple[ResourceSample, ...]:
-        """Samples since a time (unix seconds), the oldest first."""
+        """Read the samples since a time (unix seconds), the oldest first."""
         rows = self._query("SELECT * FROM resource_samples WHERE at >= ? ORDER BY minute", since)
         return tuple(ResourceSample(*columns) for _minute, *columns in rows)
 
     def read_refusals(self) -> tuple[RefusedRequestCount, ...]:
-        """How many requests were refused, by hour and error code."""
+        """Read how many requests were refused, by hour and error code."""
         return tuple(RefusedRequestCount(*row) for row in self._query("SELECT hour, code, count FROM refusals"))
 
     def read_breakers(self) -> tuple[StoredCircuit, ...]:
-        """The stored states of the circuit breakers."""
+        """Read the stored states of the circuit breakers."""
         rows = self._query("SELECT target, failures, reason, retry_at FROM breakers")
         return tuple(StoredCircuit(*row) for row in rows)
 
     def read_records(self, kind: str) -> dict[str, str]:
-        """The records of one kind by name, in the order in which they were written."""
+        """Read the records of one kind by name, in the order in which they were written."""
         if not self._query("SELECT 1 FROM sqlite_master WHERE name = 'records'"):
             return {}
         return dict(self._query("SELECT name, value FROM records WHERE kind = ? ORDER BY id", kind))
@@ -192,8 +192,10 @@ class NodeStore:
         return self._connection
 
     def _connect(self) -> None:
-        """Open and check; sqlite3.DatabaseError for a file that is damaged."""
-        self._connection = connection = connect(self.path, BUSY_S)
+        """Open, check and migrate the file. Raise sqlite3.DatabaseError if it is damaged."""
+        connection = connect(self.path, BUSY_S)
+        self._connection = connection
+
         (owner,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
         (tables,) = connection.execute("SELECT count(*) FROM sqlite_master").fetchone()
@@ -204,6 +206,7 @@ class NodeStore:
                 f"{self.path} has format version {version}, but this program supports {len(MIGRATIONS)}: use the "
                 "program that wrote it, or move the file aside; the node can run without its contents"
             )
+
         results = [str(row[0]) for row in connection.execute("PRAGMA quick_check(1)")]
         if results != ["ok"]:
             raise sqlite3.DatabaseError(" ".join(results))
@@ -224,16 +227,19 @@ class NodeStore:
 
     def _move_damaged_file(self) -> Path:
         """Rename the damaged file and its WAL files, replacing the one that was set aside before."""
-        aside = self.path.with_name(f"{self.path.name}.damaged")
+        damaged_path = self.path.with_name(f"{self.path.name}.damaged")
         for part in ("-wal", "-shm"):
             with suppress(FileNotFoundError):
-                os.replace(f"{self.path}{part}", f"{aside}{part}")
-        self.path.replace(aside)
-        return aside
+                os.replace(f"{self.path}{part}", f"{damaged_path}{part}")
+        self.path.replace(damaged_path)
+        return damaged_path
 
 
 def put_metadata_action(facts: Mapping[str, Json]) -> StoreAction:
-    """Return an action that stores metadata by name; None deletes an entry. InvalidArgumentError for invalid ones."""
+    """Return an action that stores metadata by name.
+
+    A value of None deletes its entry. Raise InvalidArgumentError for an invalid name or value.
+    """
     texts = {name: _encode_value(name, value) for name, value in facts.items()}
 
     def act(connection: sqlite3.Connection) -> None:
@@ -241,6 +247,7 @@ def put_metadata_action(facts: Mapping[str, Json]) -> StoreAction:
             if text is None:
                 connection.execute("DELETE FROM node_meta WHERE name = ?", (name,))
                 continue
+            # The epoch only ever grows. Any other value is replaced.
             connection.execute(
                 "INSERT INTO node_meta VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = "
                 "CASE WHEN ?1 = ?3 THEN max(CAST(value AS INTEGER), CAST(?2 AS INTEGER)) ELSE ?2 END",
@@ -278,16 +285,18 @@ def count_refusals_action(code: str, count: int, at: float) -> StoreAction:
         raise InvalidArgumentError(f"the number of refused requests must be from 1 to {COUNT_MAX}, not {count}")
 
     def act(connection: sqlite3.Connection) -> None:
-        others = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {OTHER}
-        known = name if name in others or len(others) < CODES_MAX else OTHER
+        known_codes = {row[0] for row in connection.execute("SELECT code FROM refusals WHERE hour = ?", (hour,))} - {
+            OTHER
+        }
+        stored_code = name if name in known_codes or len(known_codes) < CODES_MAX else OTHER
         connection.execute(
             "INSERT INTO refusals VALUES (?, ?, ?) "
             "ON CONFLICT (hour, code) DO UPDATE SET count = count + excluded.count",
-            (hour, known, count),
+            (hour, stored_code, count),
         )
-        first = int((at - REFUSALS_S) // HOUR_S)
-        last = int((at + AHEAD_S) // HOUR_S)
-        connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first, last))
+        first_hour = int((at - REFUSALS_S) // HOUR_S)
+        last_hour = int((at + AHEAD_S) // HOUR_S)
+        connection.execute("DELETE FROM refusals WHERE hour < ? OR hour > ?", (first_hour, last_hour))
 
     return act
 

@@ -18,8 +18,8 @@ from ringrift_core.system.cpu_throttling import ThrottlingMeter
 from ringrift_core.system.resources import CpuUtilizationMeter, usable_memory
 
 GB = 1e9
-SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits
-MEMORY_FREE_SHARE_MIN = 0.03  # of the usable memory that must be free for another job
+SLURM_CORE_BYTES = 4 * GB  # the memory per core that a Slurm node reports; Slurm enforces its own limits
+MEMORY_FREE_SHARE_MIN = 0.03  # this share of the usable memory must be free to start another job
 NO_GPUS = GpuSnapshot()
 UNKNOWN = CpuAndBootInfo()
 
@@ -32,7 +32,7 @@ class ResourceSnapshot:
     disk_bytes: int
     memory_free_bytes: int
     memory_bytes: int
-    cpu_percent: float  # of the cores that this node may use
+    cpu_percent: float  # the load of the cores that this node may use
     disk_floor_bytes: int
     memory_floor_bytes: int
     unfit: str = ""  # why no job may be started here; "" when jobs may be started
@@ -57,13 +57,13 @@ class ResourceMonitor:
         gpus: GpuProbe | None = None,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`root` is the node's folder; without a probe no GPUs are reported."""
+        """Monitor the machine and the disk of the data folder `root`. Without a probe, no GPUs are reported."""
         self._floor_bytes = int(settings.node.disk_floor_gb * GB)
         self._slurm_memory_bytes = int(SLURM_CORE_BYTES * (settings.node.cores or 1)) if settings.uses_slurm else 0
         self._root = root
         self._gpus = gpus
-        known = None if gpus is None else GpuInventory(NodeFolder(root).known_gpus, gpus.visible)
-        self._gpu_monitor = GpuProblemDetector(known, monotonic)
+        inventory = None if gpus is None else GpuInventory(NodeFolder(root).known_gpus, gpus.visible)
+        self._gpu_monitor = GpuProblemDetector(inventory, monotonic)
         self._cpu = CpuUtilizationMeter()
         self._slowdown = ThrottlingMeter(monotonic)
         self._start_times = ConditionStartTimes()
@@ -74,6 +74,7 @@ class ResourceMonitor:
         disk = shutil.disk_usage(self._root)
         memory = usable_memory()
         memory_floor = int(MEMORY_FREE_SHARE_MIN * memory.total_bytes)
+
         pressure = None
         if disk.free < self._floor_bytes:
             free = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
@@ -82,6 +83,7 @@ class ResourceMonitor:
         elif memory.free_bytes < memory_floor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"
             pressure = unschedulable_condition(MEMORY_PRESSURE, text, "stop other programs", memory.free_bytes)
+
         gpus = NO_GPUS if self._gpus is None else self._gpus.look()
         self._hardware = self._hardware or read_cpu_and_boot_id()
         conditions = (
@@ -106,13 +108,13 @@ class ResourceMonitor:
 
 
 def explain_low_memory(settings: Settings, memory_bytes: int | None = None) -> str | None:
-    """Why `safety.min_memory_gb` forbids this machine to compute at all; None when it may."""
-    total = usable_memory().total_bytes if memory_bytes is None else memory_bytes
-    wanted = settings.safety.min_memory_gb
-    if total >= wanted * GB or not settings.node.runs_jobs:
+    """Explain why `safety.min_memory_gb` forbids this machine to compute. Return None if it does not."""
+    total_bytes = usable_memory().total_bytes if memory_bytes is None else memory_bytes
+    required_gb = settings.safety.min_memory_gb
+    if total_bytes >= required_gb * GB or not settings.node.runs_jobs:
         return None
     return (
-        f"this machine has {total / GB:.0f} GB of memory, but the profile {settings.profile} requires {wanted:g}: "
-        "use the local profile, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true to coordinate "
-        "without computing"
+        f"this machine has {total_bytes / GB:.0f} GB of memory, but the profile {settings.profile} requires "
+        f"{required_gb:g}: use the local profile, set safety.min_memory_gb, or set RINGRIFT_DISABLE_LOCAL_TASKS=true "
+        "to coordinate without computing"
     )

@@ -27,12 +27,12 @@ from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RingriftError, StorageError
 
-WAITING_MAX = 2048  # calls
-BATCH_MAX = 512  # calls that share a transaction
-BATCH_S = 0.05  # between the beginnings of two transactions
-CALL_TIMEOUT_S = 30.0  # for one call; a disk that takes longer is considered broken
+WAITING_MAX = 2048  # at most this many calls wait for the thread
+BATCH_MAX = 512  # at most this many calls share a transaction
+BATCH_S = 0.05  # the least time between the starts of two transactions
+CALL_TIMEOUT_S = 30.0  # a disk that takes longer for one call is considered broken
 OPEN_S = 60.0
-CLOSE_S = 10.0  # for waiting calls when the file is closed
+CLOSE_S = 10.0  # waiting calls get this long to finish when the file is closed
 
 T = TypeVar("T")
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class _StoreCall:
 
     loop: asyncio.AbstractEventLoop
     future: "asyncio.Future[Any]"
-    action: node_store.StoreAction | None = None  # of a write
+    action: node_store.StoreAction | None = None  # set for a write
     read: Callable[[node_store.NodeStore], object] | None = None
 
     def succeed(self, result: object) -> None:
@@ -71,7 +71,7 @@ class StateManager:
     def __init__(
         self, path: Path, clock: Callable[[], float], *, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        """`clock` gives unix seconds."""
+        """Prepare the store without opening it. `clock` returns unix seconds."""
         self._store = node_store.NodeStore(path)
         self._clock = clock
         self._monotonic = monotonic
@@ -83,15 +83,19 @@ class StateManager:
         self.note = ""  # a warning for people from opening the file; "" for none
 
     async def save_state(self, facts: Mapping[str, node_store.Json]) -> None:
-        """Store entries; None deletes one. InvalidArgumentError: not JSON or too large; PreconditionError: too many."""
+        """Store entries by name. A value of None deletes its entry.
+
+        Raise InvalidArgumentError if a value is not JSON or is too large, and PreconditionError if there would be too
+        many entries.
+        """
         await self._write(node_store.put_metadata_action(facts))
 
     async def load_state(self) -> dict[str, node_store.Json]:
-        """All stored entries."""
+        """Load all stored entries."""
         return await self._read(node_store.NodeStore.read_metadata)
 
     async def get_cluster_epoch(self) -> int:
-        """The highest leadership epoch that this node has ever seen, across restarts; 0 before the first."""
+        """Return the highest leadership epoch that this node has seen, across restarts, or 0 if there is none."""
         return await self._read(node_store.NodeStore.read_highest_epoch)
 
     async def see_epoch(self, epoch: int) -> None:
@@ -103,7 +107,7 @@ class StateManager:
         await self._write(node_store.put_sample_action(sample))
 
     async def samples(self, since: float = 0.0) -> tuple[node_store.ResourceSample, ...]:
-        """Samples since a time (unix seconds), the oldest first."""
+        """Load the samples since a time (unix seconds), the oldest first."""
         return await self._read(lambda store: store.read_resource_samples(since))
 
     async def count_refusal(self, code: str, count: int = 1) -> None:
@@ -111,7 +115,7 @@ class StateManager:
         await self._write(node_store.count_refusals_action(code, count, self._clock()))
 
     async def refusals(self) -> tuple[node_store.RefusedRequestCount, ...]:
-        """The refusals of the last 7 days, by hour and code."""
+        """Load the refusals of the last 7 days, by hour and code."""
         return await self._read(node_store.NodeStore.read_refusals)
 
     async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
@@ -119,7 +123,7 @@ class StateManager:
         await self._write(node_store.put_breakers_action(rows))
 
     async def breakers(self) -> tuple[StoredCircuit, ...]:
-        """The stored circuits."""
+        """Load the stored circuits."""
         return await self._read(node_store.NodeStore.read_breakers)
 
     async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
@@ -127,7 +131,7 @@ class StateManager:
         await self._write(node_store.put_records_action(kind, records))
 
     async def load_records(self, kind: str) -> dict[str, str]:
-        """The records of one kind by name, the oldest first."""
+        """Load the records of one kind by name, the oldest first."""
         return await self._read(lambda store: store.read_records(kind))
 
     async def __aenter__(self) -> Self:
@@ -160,10 +164,10 @@ class StateManager:
     # ---- on the loop's thread ----
 
     async def _write(self, action: node_store.StoreAction) -> None:
-        await self._submit_and_wait(action, None)
+        await self._submit_and_wait(action=action, read=None)
 
     async def _read(self, read: Callable[[node_store.NodeStore], T]) -> T:
-        result: T = await self._submit_and_wait(None, read)
+        result: T = await self._submit_and_wait(action=None, read=read)
         return result
 
     async def _submit_and_wait(
@@ -171,7 +175,7 @@ class StateManager:
         action: node_store.StoreAction | None,
         read: Callable[[node_store.NodeStore], object] | None,
     ) -> Any:  # noqa: ANN401
-        """Queue a call for the file's thread and await the result; after a timeout a write may have happened or not."""
+        """Queue a call for the store's thread and await its result. A write that times out may still take effect."""
         loop = asyncio.get_running_loop()
         call = _StoreCall(loop, loop.create_future(), action, read)
         with self._queue_changed:  # only ever held briefly
@@ -195,9 +199,9 @@ class StateManager:
 
     def _fail_pending_calls(self) -> None:
         with self._queue_changed:
-            rest = list(self._waiting)
+            pending_calls = list(self._waiting)
             self._waiting.clear()
-        for call in rest:
+        for call in pending_calls:
             call.fail(StorageError(f"{self._store.path}: the store was closed before this call finished"))
 
     # ---- on the thread of the file ----
@@ -220,13 +224,13 @@ class StateManager:
                 opening.loop.call_soon_threadsafe(self._ended.set)
 
     def _next_batch(self) -> list[_StoreCall]:
-        """Wait for the next calls; returns none when the file is to be closed."""
+        """Wait for the next calls. Return an empty list when the file is to be closed."""
         with self._queue_changed:
             self._queue_changed.wait_for(lambda: self._waiting or not self._open)
             return [self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]
 
     def _execute_batch(self, batch: list[_StoreCall]) -> None:
-        began = self._monotonic()
+        started_at = self._monotonic()
         writes = [call for call in batch if call.action is not None]
         if writes:
             self._commit_writes(writes)
@@ -236,12 +240,14 @@ class StateManager:
                     call.succeed(call.read(self._store))
                 except RingriftError as error:
                     call.fail(error)
+
+        # Pause, so that the next writes share a transaction.
         if writes:
             with self._queue_changed:
-                self._queue_changed.wait_for(lambda: not self._open, began + BATCH_S - self._monotonic())
+                self._queue_changed.wait_for(lambda: not self._open, started_at + BATCH_S - self._monotonic())
 
     def _commit_writes(self, writes: list[_StoreCall]) -> None:
-        """Write everything in one transaction; if one of the writes is not allowed, each in its own."""
+        """Commit the writes in one transaction. If one of them is not allowed, retry each in its own."""
         try:
             self._store.run_transaction([call.action for call in writes if call.action is not None])
         except RingriftError as error:

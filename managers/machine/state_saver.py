@@ -18,7 +18,7 @@ from managers.state.ports import BusyError, StateSource
 from managers.state.records.members import LEADER
 from ringrift_core.errors import StorageError
 
-SAVE_S = 10.0  # between two rounds
+SAVE_S = 10.0  # the time between two saves
 SAVE_TIMEOUT_S = 120.0
 SAMPLE_S = 60.0
 TREND_SAMPLES = 10  # samples between two checks for trends
@@ -42,14 +42,14 @@ class LocalStateSaver:
         self._source = source
         self._machine = machine
         self._breaker = breaker
-        self._sampled = 0
+        self._sample_count = 0
         self._epoch = 0
         self._sampled_at = float("-inf")
         self._saved_circuits: tuple[StoredCircuit, ...] = ()
         self._save_error = ""
 
     async def restore(self) -> None:
-        """Load what was saved before the restart; StorageError when it cannot be read."""
+        """Load what was saved before the restart. Raise StorageError if it cannot be read."""
         self._epoch = await self._state_manager.get_cluster_epoch()
         self._breaker.restore(await self._state_manager.breakers(), self._clock())
 
@@ -58,7 +58,7 @@ class LocalStateSaver:
         await every(SAVE_S, self.save_once, timeout_s=SAVE_TIMEOUT_S, beat=beat)
 
     def save_failure_conditions(self, node: str) -> Iterator[Condition]:
-        """Whether the latest save of this `node` failed."""
+        """Yield a condition about `node` if the latest save failed."""
         if self._save_error:
             yield Condition(
                 type=ConditionType.LOCAL_STATE_FAILING,
@@ -82,20 +82,24 @@ class LocalStateSaver:
     async def _save(self) -> None:
         now = self._clock()
         leadership = self._source.state.roles.get(LEADER)
-        resources = self._machine.resources
         if leadership is not None and leadership.seq > self._epoch:
             await self._state_manager.see_epoch(leadership.seq)
             self._epoch = leadership.seq
+
+        resources = self._machine.resources
         if resources is not None and now - self._sampled_at >= SAMPLE_S:
             await self._state_manager.add_sample(ResourceSample.of(resources, now))
             self._sampled_at = now
-            if self._sampled % TREND_SAMPLES == 0:
+            if self._sample_count % TREND_SAMPLES == 0:
                 samples = await self._state_manager.samples(now - LOOK_BACK_S)
                 refusals = await self._state_manager.refusals()
                 trends = find_disk_and_refusal_trends(samples, refusals, resources.disk_floor_bytes, now)
                 self._machine.history_conditions = tuple(trends)
-            self._sampled += 1
+            self._sample_count += 1
+
         circuits = self._breaker.rows(now)
-        if [(it.target, it.failures) for it in circuits] != [(it.target, it.failures) for it in self._saved_circuits]:
+        failures = [(circuit.target, circuit.failures) for circuit in circuits]
+        saved_failures = [(circuit.target, circuit.failures) for circuit in self._saved_circuits]
+        if failures != saved_failures:
             await self._state_manager.save_breakers(circuits)
             self._saved_circuits = circuits

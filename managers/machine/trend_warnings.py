@@ -6,10 +6,10 @@ from statistics import median
 from managers.machine.node_store import HOUR_S, RefusedRequestCount, ResourceSample
 from managers.runtime.condition import Condition, ConditionType, Severity
 
-LOOK_BACK_S = 6 * 3600.0  # for samples
-SPAN_MIN_S = 3600.0  # of samples: games and nets come and go by the hour
+LOOK_BACK_S = 6 * 3600.0  # the disk forecast uses the samples of this period
+SPAN_MIN_S = 3600.0  # the samples must span this long, because games and nets come and go by the hour
 SOON_S = 24 * 3600.0  # a disk that fills up later is not reported
-URGENT_H = 3.0  # a rented machine is often returned before a later time
+URGENT_H = 3.0  # a later forecast is only informational: a rented machine is often returned by then
 GB = 1e9
 # Refusals of signed calls that a retry cannot fix, with what to do (docs/design/security.md)
 CALLS = {
@@ -17,43 +17,47 @@ CALLS = {
     "other_cluster": "they belong to another cluster: correct their node.peers",
     "clock_off": "their clocks differ from its own: synchronize them (timedatectl set-ntp true)",
 }
-CALLS_MIN = 60  # in an hour: a call a minute, so that something calls again and again
+CALLS_MIN = 60  # this many refusals in an hour show that a node keeps calling
 
 
 def find_disk_and_refusal_trends(
     samples: Sequence[ResourceSample], refusals: Iterable[RefusedRequestCount], floor_bytes: int, now: float
 ) -> Iterator[Condition]:
-    """The disk forecast and the frequent refusals; `samples` are the oldest first."""
+    """Yield the disk forecast and the frequent refusals. `samples` must be ordered, the oldest first."""
     if (forecast := forecast_disk_full(samples, floor_bytes)) is not None:
         yield forecast
-    for it in refusals:
-        if it.code in CALLS and it.count >= CALLS_MIN and now - HOUR_S * it.hour < 2 * HOUR_S:
+    for refusal in refusals:
+        is_recent = now - HOUR_S * refusal.hour < 2 * HOUR_S  # this hour or the previous one
+        if is_recent and refusal.code in CALLS and refusal.count >= CALLS_MIN:
             yield Condition(
                 type=ConditionType.NETWORK_DEGRADED,
                 severity=Severity.INFO,
-                message=f"it refused {it.count} calls from other nodes within an hour",
-                remedy=CALLS[it.code],
-                subject=it.code,
-                value=it.count,
+                message=f"it refused {refusal.count} calls from other nodes within an hour",
+                remedy=CALLS[refusal.code],
+                subject=refusal.code,
+                value=refusal.count,
             )
 
 
 def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> Condition | None:
-    """A condition if the disk will be full soon; `samples` are the oldest first, `floor_bytes` must stay free."""
+    """Return a condition if the free space will soon fall to `floor_bytes`. `samples` has the oldest first."""
     if len(samples) < 4 or samples[-1].at - samples[0].at < SPAN_MIN_S:
         return None
-    quarter = len(samples) // 4  # medians, because a fetched net or a deleted shard is not a trend
+
+    # Compare the medians of the first and last quarter, because one fetched net or deleted shard is not a trend.
+    quarter = len(samples) // 4
     earlier = samples[:quarter]
     later = samples[-quarter:]
-    passed_s = median(it.at for it in later) - median(it.at for it in earlier)
-    free_bytes = median(it.disk_free_bytes for it in later)
-    per_s = (median(it.disk_free_bytes for it in earlier) - free_bytes) / passed_s
+    passed_s = median(sample.at for sample in later) - median(sample.at for sample in earlier)
+    free_bytes = median(sample.disk_free_bytes for sample in later)
+    loss_per_s = (median(sample.disk_free_bytes for sample in earlier) - free_bytes) / passed_s
     left_bytes = free_bytes - floor_bytes
-    if per_s <= 0 or left_bytes <= 0 or left_bytes / per_s > SOON_S:
+    if loss_per_s <= 0 or left_bytes <= 0 or left_bytes / loss_per_s > SOON_S:
         return None
-    hours = left_bytes / per_s / 3600
+
+    hours = left_bytes / loss_per_s / 3600
     text = (
-        f"the disk has {free_bytes / GB:.0f} GB free and is losing {3600 * per_s / GB:.1f} GB per hour: jobs will "
+        f"the disk has {free_bytes / GB:.0f} GB free and is losing {3600 * loss_per_s / GB:.1f} GB per hour: jobs will "
         f"run out of space in {hours:.0f} h"
     )
     return Condition(

@@ -32,12 +32,16 @@ def build_node_rows(
     versions: NodeVersions,
     seen: NodesSnapshot = EMPTY_SNAPSHOT,
 ) -> Iterator[status_records.NodeRow]:
-    """The members, in the order of joining; only the leader knows versions and resources of others."""
+    """Yield a row for each member, in the order of joining.
+
+    `own` and `versions` describe this node. Only the leader knows the versions and resources of the others.
+    """
     selector = NodeSelector(state)
     for member in state.members.values():
         is_self = member.node == own
         report = None if is_self else seen.reports.get(member.node)
-        output = seen.outputs.get(member.node, NodeThroughput())
+        reported_versions = None if report is None else report.versions
+        throughput = seen.outputs.get(member.node, NodeThroughput())
         yield status_records.NodeRow(
             node_id=member.node,
             self=is_self,
@@ -49,7 +53,7 @@ def build_node_rows(
             draining=member.draining,
             joined_at=member.joined_at,
             public_key=member.public_key,
-            versions=versions if is_self else None if report is None else report.versions,
+            versions=versions if is_self else reported_versions,
             voter=member.node in state.voters,
             spot=member.spot,
             addresses=member.addresses,
@@ -60,41 +64,43 @@ def build_node_rows(
             heard_ago_s=seen.heard_ago_s.get(member.node),
             round_trip_s=None if report is None else report.round_trip_s,
             clock_ahead_s=None if report is None else report.clock_ahead_s,
-            games_per_h=output.games_per_h,
+            games_per_h=throughput.games_per_h,
             speed=selector.speed_of(member.node),
             gpu_devices=seen.gpus[member.node].devices if member.node in seen.gpus else (),
         )
 
 
 def build_champion_rows(games: Iterable[status_records.GameStatus]) -> dict[str, status_records.ChampionRow]:
-    """The champions, by configuration."""
+    """Build the short row of each game's champion, by game."""
+    champions = {game.game: game.champion for game in games if game.champion is not None}
     return {
-        game.game: status_records.ChampionRow(
-            sha256=it.sha256,
-            version=it.version,
-            elo=it.elo,
-            since=it.since,
-            elo_scale=it.elo_scale,
-            elo_bound=it.elo_bound,
+        game: status_records.ChampionRow(
+            sha256=champion.sha256,
+            version=champion.version,
+            elo=champion.elo,
+            since=champion.since,
+            elo_scale=champion.elo_scale,
+            elo_bound=champion.elo_bound,
         )
-        for game in games
-        if (it := game.champion) is not None
+        for game, champion in champions.items()
     }
 
 
 def build_elo_status(learner: Learner) -> status_records.EloStatus:
-    """The champion's Elo, and the best of all nets, each with the gate's search."""
+    """Return the champion's Elo and the best Elo of all nets, both with the gate's search."""
     rating = learner.rating(learner.champion)
     champion = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
     ratings = (learner.rating(sha256) for sha256 in rated_digests(learner) & learner.nets.keys())
-    known = [it.elo for it in ratings if it is not None] + ([] if champion is None else [champion])
-    return status_records.EloStatus(champion=champion, best=max(known, default=None), elo_scale=learner.elo_scale)
+    elos = [rating.elo for rating in ratings if rating is not None]
+    if champion is not None:
+        elos.append(champion)
+    return status_records.EloStatus(champion=champion, best=max(elos, default=None), elo_scale=learner.elo_scale)
 
 
 def champion_install_statuses(
     state: ClusterState, nets: ChampionInstallReports, settings: Settings
 ) -> dict[str, status_records.NetInstallStatus]:
-    """Which nodes have the champions, by digest."""
+    """Report which nodes have installed each champion, by digest."""
     return {
         learner.champion: champion_install_status(state, learner, learner.champion, nets, settings)
         for learner in state.learners.values()
@@ -105,15 +111,19 @@ def champion_install_statuses(
 def champion_install_status(
     state: ClusterState, learner: Learner, champion: str, nets: ChampionInstallReports, settings: Settings
 ) -> status_records.NetInstallStatus:
-    """Which nodes have installed a champion; it is missing on all others that should."""
+    """Report which nodes have installed a champion, and which should have it but do not."""
     members = state.members.keys() | nets.installed.keys()
-    has = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
-    missing = tuple(sorted(node for node in members - has if should_install_champions(state, node)))
-    awaited = {node: pending for node in missing if (pending := nets.awaited.get(node, {}).get(champion)) is not None}
+    installed_nodes = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
+    missing = tuple(sorted(node for node in members - installed_nodes if should_install_champions(state, node)))
+    awaited = {node: nets.awaited[node][champion] for node in missing if champion in nets.awaited.get(node, {})}
     awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
-    receipts = [(node, it[champion]) for node, it in nets.receipts.items() if node in has and champion in it]
+    receipts = [
+        (node, by_digest[champion])
+        for node, by_digest in nets.receipts.items()
+        if node in installed_nodes and champion in by_digest
+    ]
     return status_records.NetInstallStatus(
-        nodes=tuple(sorted(has)),
+        nodes=tuple(sorted(installed_nodes)),
         missing=missing,
         awaited=awaited,
         strategy=get_selected_strategy(settings, learner, champion),
@@ -124,7 +134,7 @@ def champion_install_status(
 def build_promotion_status(
     state: ClusterState, settings: Settings, games: Iterable[str], accepted: Mapping[int, PromotionTicket]
 ) -> status_records.PromotionStatus:
-    """The latest gauntlet, the requests to promote, and the net that may be promoted next in each configuration."""
+    """Report the latest gauntlet, the requests to promote, and the net that each game may promote next."""
     return status_records.PromotionStatus(
         last_evaluation=last_evaluation(state),
         requests=list_tickets(state, status_records.REQUESTS_MAX, accepted),
@@ -138,17 +148,17 @@ def build_promotion_status(
 
 
 def next_promotable_net(learner: Learner) -> str | None:
-    """The net that may become champion next."""
+    """Return the digest of the net that may become champion next, if there is one."""
     for status in WAITING:
         for net in reversed(learner.nets.values()):
-            fits = status is NetStatus.CANDIDATE or net.against == learner.champion
-            if net.status is status and fits and net.sha256 not in learner.blocked:
+            is_current = status is NetStatus.CANDIDATE or net.against == learner.champion
+            if net.status is status and is_current and net.sha256 not in learner.blocked:
                 return net.sha256
     return None
 
 
 def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
-    """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
+    """Return the share of first places that a candidate must exceed, by opponent, for this game's player count."""
     gate = gauntlet_options(settings)
     players = ConfigKey.parse(game).players
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}

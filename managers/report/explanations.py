@@ -60,11 +60,12 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
 
 
 def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
-    """The measurement with its sentences."""
+    """Add a summary, a cause and a remedy to a GPU efficiency measurement."""
     minutes = round(efficiency.period_s / 60)
     period = count_with_noun(minutes, "minute") if minutes > 1 else "minute"
     percent = math.floor(round(100 * efficiency.share, 6))  # so that a share below the target never reads as 80 %
     text = f"{percent} % of the paid GPU time reached training in the last {period}."
+
     detail = ""
     remedy = ""
     if efficiency.bottleneck is not None:
@@ -75,37 +76,43 @@ def describe_gpu_efficiency(efficiency: GpuEfficiency) -> GpuEfficiencyStatus:
 
 
 def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, game: str) -> str:
-    """What the loop has chosen for selfplay and training; "" before there is a net."""
+    """Describe what the loop has chosen for selfplay and training. The text is empty until there is a net."""
     learner = state.learner(game)
     net = learner.nets.get(learner.player or "")
     if net is None:
         return ""
+
     settings = pace.settings
     size = net.arch
     sims = pace.choose_sims(state, game)
     run = pace.choose_run_size(state, game)
-    searches = f"A {size} net is playing with {sims} simulations per decision"
+    selfplay_text = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
-        searches += ", because training could not keep up if games were played faster"
-    shared = _describe_multi_node_training(state, settings, game)
+        selfplay_text += ", because training could not keep up if games were played faster"
+    multi_node_text = _describe_multi_node_training(state, settings, game)
     if settings.training.steps == "auto":
-        return f"{searches}. Training uses each new position about twice.{shared}"
+        return f"{selfplay_text}. Training uses each new position about twice.{multi_node_text}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
-    return f"{searches}. Training runs have {steps}, as set in training.steps.{shared}"
+    return f"{selfplay_text}. Training runs have {steps}, as set in training.steps.{multi_node_text}"
 
 
 def _describe_multi_node_training(state: ClusterState, settings: Settings, game: str) -> str:
-    """Further sentences where more than one machine trains."""
+    """Describe shared runs and the larger rival net. The text is empty if only one machine trains."""
     if state.schema_version < TrainingChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
-    most = DdpGroupPlanner(state, settings).machines_max(batch)
+    machines_max = DdpGroupPlanner(state, settings).machines_max(batch)
     engine = "ddp"
-    if most == 1:
-        most = diloco_machines_max(state, settings)
+    if machines_max == 1:
+        machines_max = diloco_machines_max(state, settings)
         engine = "diloco"
-    when = " when it would take one machine too long" if settings.training.machines == "auto" else ""
-    shared = "" if most == 1 else f" Up to {most} machines share a run through {ENGINE_NAMES[engine]}{when}."
+
+    proviso = " when it would take one machine too long" if settings.training.machines == "auto" else ""
+    sharing_text = (
+        ""
+        if machines_max == 1
+        else f" Up to {machines_max} machines share a run through {ENGINE_NAMES[engine]}{proviso}."
+    )
     rival = find_rival_net_to_train(state, game, settings)
-    larger = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
-    return shared + larger
+    rival_text = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
+    return sharing_text + rival_text

@@ -23,8 +23,8 @@ from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from managers.state.records.ladder_ratings import RatingOutcome, RatingTask
 from ringrift_core.config.schema import Settings
 
-HISTORY_MAX = 100  # events of a job, the latest
-NAMES_MAX = 5  # nodes that a reason names
+HISTORY_MAX = 100  # only this many of a job's latest events are shown
+NAMES_MAX = 5  # an explanation names at most this many nodes
 ENDED = frozenset(JobStatus) - ASSIGNED - {JobStatus.QUEUED}
 
 
@@ -35,15 +35,15 @@ class DispatchContext:
     state: ClusterState
     now: float
     unfit: Mapping[str, str] = field(default_factory=dict)  # nodes that get no jobs, and why
-    machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # by their latest heartbeats
+    machines: Mapping[str, ReportedCapacity] = field(default_factory=dict)  # as of their latest heartbeats
     settings: Settings = field(default_factory=Settings)
     doubted: Mapping[str, str] = field(default_factory=dict)  # members that may neither train nor evaluate for now
-    node_schemas: Mapping[str, int] = field(default_factory=dict)  # the newest that each node supports
+    node_schemas: Mapping[str, int] = field(default_factory=dict)  # the newest state schema that each node supports
 
 
 @dataclass(frozen=True, slots=True)
 class JobFilter:
-    """Which jobs are requested; None: any."""
+    """Selects jobs for a list. A field that is None matches every job."""
 
     status: str | None = None  # also "active" or "ended"
     game: str | None = None
@@ -55,17 +55,20 @@ class JobFilter:
 def list_job_rows(
     outlook: EtaEstimator, work: Mapping[str, JobActivity], job_filter: JobFilter, limit: int
 ) -> tuple[tuple[JobStatusRow, ...], int]:
-    """The first `limit` jobs that match, and how many match: running ones, then queued ones, then the latest ended."""
+    """Return the rows of the first `limit` matching jobs, and the number of all matches.
+
+    Running jobs come first, then queued ones, then those that ended most recently.
+    """
     state = outlook.state
     jobs = (*node_status.sort_active_jobs(state), *reversed(state.jobs.finished.values()))
-    wanted = [job for job in jobs if _matches_filter(job, job_filter)]
-    return tuple(build_job_row(job, work.get(job.id), outlook) for job in wanted[:limit]), len(wanted)
+    matches = [job for job in jobs if _matches_filter(job, job_filter)]
+    return tuple(build_job_row(job, work.get(job.id), outlook) for job in matches[:limit]), len(matches)
 
 
 def build_job_detail(
     job: Job, work: JobActivity | None, context: DispatchContext, entries: Iterable[JournalEntry]
 ) -> JobDetail:
-    """All details of a job; `entries` are events, those of other jobs included."""
+    """Build all details of a job. Its history is taken from `entries`, which may include events of other jobs."""
     history = [entry.row for entry in entries if job.id in _event_job_ids(entry)]
     eta = build_eta_estimator(context.state, context.settings, context.now, {} if work is None else {job.id: work})
     return JobDetail(
@@ -84,7 +87,7 @@ def build_job_detail(
 
 
 def explain_job_status(job: Job, around: DispatchContext) -> str:
-    """Why a job has its present status."""
+    """Explain why a job has its present status."""
     match job.status:
         case JobStatus.QUEUED:
             return _explain_queued(job, around)
@@ -93,7 +96,8 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
         case JobStatus.RUNNING:
             group = describe_group(around.state, around.settings, job)
             parts = _describe_gauntlet_helpers(job, around.state)
-            return f"running on {job.node}: {_describe_task(job)}{parts}{group and f'; {group}'}"
+            text = f"running on {job.node}: {_describe_task(job)}{parts}"
+            return f"{text}; {group}" if group else text
         case JobStatus.SUCCEEDED:
             if isinstance(job.outcome, tasks.GauntletOutcome):
                 return f"{describe_verdict(job.outcome)}{_describe_gauntlet_helpers(job, around.state)}"
@@ -105,15 +109,15 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
 
 
 def find_job_node(job: Job, entries: Iterable[JournalEntry]) -> str | None:
-    """The node that has a job, or had it last by the events that are still kept; None if none is known."""
+    """Find the node that has a job or, according to the kept events, had it last. Return None if it is unknown."""
     if job.node is not None:
         return job.node
-    nodes = [getattr(it.event, "node_id", None) for it in entries if job.id in _event_job_ids(it)]
+    nodes = [getattr(entry.event, "node_id", None) for entry in entries if job.id in _event_job_ids(entry)]
     return next((str(node) for node in reversed(nodes) if node), None)
 
 
 def describe_cancel_effect(job: Job) -> str:
-    """What the cluster keeps of a job that a person has ended, and what it does next."""
+    """Describe what the cluster keeps of a cancelled job, and what it does next."""
     match job.task:
         case tasks.SelfplayTask():
             return (
@@ -134,20 +138,22 @@ def describe_cancel_effect(job: Job) -> str:
 
 
 def _explain_queued(job: Job, context: DispatchContext) -> str:
-    """Why a job is still queued: as in the waits of the status, but with the reason of every node."""
+    """Explain why a job is still queued. Unlike the status, this gives the reason of every node."""
     state = context.state
     now = context.now
     settings = context.settings
     if state.halt is not None:
         return f"halted by {state.halt.by}: {state.halt.reason}"
-    if later := describe_retry(job, now):
-        return later
+    if retry_text := describe_retry(job, now):
+        return retry_text
+
     dispatcher = Dispatcher(
         settings, SelfplayScheduler(settings), lambda: context.doubted, lambda: context.node_schemas
     )
-    back = f"; returned to the queue: {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
     reasons = dispatcher.unschedulable_reasons(job, state, now, context.unfit, context.machines)
-    return describe_unschedulable_job(reasons) + back
+    text = describe_unschedulable_job(reasons)
+    requeue_reason = describe_job_end_reason(job)
+    return f"{text}; returned to the queue: {requeue_reason}" if requeue_reason else text
 
 
 def _describe_task(job: Job) -> str:
@@ -174,10 +180,10 @@ def _describe_task(job: Job) -> str:
 
 
 def _describe_gauntlet_helpers(job: Job, state: ClusterState) -> str:
-    """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
+    """Describe how many chunks of a gauntlet each other node has played. Without helpers, the text is empty."""
     helpers = count_chunks_by_node(state, job) if isinstance(job.task, tasks.GauntletTask) else {}
-    named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
-    return f"; parts played by other nodes: {named}" if named else ""
+    counts_text = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
+    return f"; parts played by other nodes: {counts_text}" if counts_text else ""
 
 
 def _matches_filter(job: Job, job_filter: JobFilter) -> bool:

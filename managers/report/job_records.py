@@ -12,9 +12,9 @@ class JobDetail(JobStatusRow):
     cores: int
     attempts_max: int
     losses: int  # how often it lost the node that it was assigned to
-    fence: int  # of the latest assignment
+    fence: int  # the fencing token of the latest assignment
     spec: dict[str, object]  # its task
     outcome: dict[str, object] | None
-    history: tuple[EventRow, ...]  # events of it that are still kept, the oldest first
+    history: tuple[EventRow, ...]  # the job's events that are still kept, the oldest first
     why: Line
     cause: str | None = None  # `reason` for programs: a JobEndCause

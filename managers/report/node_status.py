@@ -26,8 +26,7 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.records import PromotionTicket
 from managers.promotion.results import opponent_results
-from managers.report import cluster_status as builders
-from managers.report import status_records
+from managers.report import cluster_status, status_records
 from managers.report.diagnostics.gpu_problems import find_gpu_conditions
 from managers.report.diagnostics.problems import derive_conditions, escalate_severity
 from managers.report.explanations import describe_gpu_efficiency, describe_learning_settings
@@ -55,7 +54,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
 
 HEALTHY = Health(status="ok")
-LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none
+LOOPS = {  # maps each documented loop to the service that does its work; EloSyncLoop needs none
     "JobReaperLoop": "JOB_REAPER",
     "QueuePopulatorLoop": "QUEUE_POPULATOR",
     "IdleDetectionLoop": "DISPATCHER",
@@ -71,13 +70,13 @@ class JobActivity:
     report: JobMessage = field(default_factory=dict)  # its latest reports, merged; {} for a job of another node
     usage: JobUsage | None = None
     job_progress: JobProgress = field(default_factory=JobProgress)
-    gpus: tuple[int, ...] = ()  # that it was granted; this and the next only for a job of this node
-    device: str = ""  # where its net has computed
+    gpus: tuple[int, ...] = ()  # the GPUs that it was granted; known only for jobs of this node
+    device: str = ""  # the device on which its net ran; known only for jobs of this node
 
 
 @dataclass(frozen=True, slots=True)
 class StatusInputs:
-    """All that a status is made of, at one moment; nothing in it changes later."""
+    """An immutable snapshot of everything that a status is built from."""
 
     state: ClusterState
     settings: Settings
@@ -91,7 +90,7 @@ class StatusInputs:
     clock_apart_s: float = 0.0
     services: tuple[ServiceStatus, ...] = ()
     waits: tuple[Condition, ...] = ()
-    conditions: tuple[Condition, ...] = ()  # of components and members; the status adds those that follow from it
+    conditions: tuple[Condition, ...] = ()  # reported by components and members; the status adds derived ones
     resources: ResourceSnapshot | None = None
     work: Mapping[str, JobActivity] = field(default_factory=dict)
     games_per_h: Mapping[str, float | None] = field(default_factory=dict)
@@ -101,49 +100,58 @@ class StatusInputs:
     promotions: Mapping[int, PromotionTicket] = field(default_factory=dict)  # requests that this node has accepted
     nets: ChampionInstallReports = NO_REPORTS
     silent: Mapping[str, str] = field(default_factory=dict)  # other nodes without heartbeats, and for how long
-    known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # as far as this node knows them; the leader has their heartbeats
+    known_nodes: NodesSnapshot = EMPTY_SNAPSHOT  # only on the leader does it include the others' heartbeats
     voters: tuple[str, ...] = ()  # nodes that vote in the consensus now
-    missing_voters: tuple[str, ...] = ()  # those that this node, as a voter, is not connected to
+    missing_voters: tuple[str, ...] = ()  # the voters to which this node, if it votes, is not connected
     addresses: tuple[str, ...] = ()
     versions: NodeVersions = OWN_VERSIONS
     notes: tuple[str, ...] = ()
     can_finalize: bool = False
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
-    before: tuple[status_records.GameStatus, ...] = ()  # in the previous status
+    before: tuple[status_records.GameStatus, ...] = ()  # the games of the previous status
     gpu_efficiency: GpuEfficiency | None = None
-    condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)  # of the registry's conditions
+    # When each active condition began.
+    condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)
     resumed_at: Mapping[str, float] = field(default_factory=dict)  # by game
     duties: tuple[DutyStatus, ...] = ()
 
 
 def collect_job_activity(pipeline: Pipeline) -> Mapping[str, JobActivity]:
-    """The running jobs of all nodes, as far as this node knows."""
+    """Collect what this node knows about the running jobs of all nodes, by job id."""
     usage = pipeline.node.jobs.usage()
     running = pipeline.node.jobs.running
-    return {
-        name: JobActivity(dict(it.progress), usage.get(name), progress, it.gpus, it.device)
-        if (it := running.get(name)) is not None
-        else JobActivity(job_progress=progress)
-        for name, progress in pipeline.node.membership.job_progress(pipeline.consensus.state).items()
-    }
+    activities = {}
+    for name, progress in pipeline.node.membership.job_progress(pipeline.consensus.state).items():
+        own_job = running.get(name)
+        if own_job is None:
+            activities[name] = JobActivity(job_progress=progress)
+        else:
+            activities[name] = JobActivity(
+                report=dict(own_job.progress),
+                usage=usage.get(name),
+                job_progress=progress,
+                gpus=own_job.gpus,
+                device=own_job.device,
+            )
+    return activities
 
 
 def build_eta_estimator(
     state: ClusterState, settings: Settings, now: float, work: Mapping[str, JobActivity]
 ) -> EtaEstimator:
-    """What the forecasts of a node are made from."""
-    gauges = {name: it.job_progress.gauge for name, it in work.items() if it.job_progress.gauge is not None}
-    return EtaEstimator(state, now, gauges, FallbackDurationModel(state, settings))
+    """Build the estimator that predicts when jobs end and when the next champion arrives."""
+    metrics = {name: job.job_progress.gauge for name, job in work.items() if job.job_progress.gauge is not None}
+    return EtaEstimator(state, now, metrics, FallbackDurationModel(state, settings))
 
 
 def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
-    """The status of a node."""
+    """Build the status of a node."""
     return build_status_and_conditions(sight)[0]
 
 
 def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
-    """The status of a node, and the conditions that were derived while building it."""
+    """Return the status of a node, and the conditions that were derived while building it."""
     status = _status_without_conditions(inputs)
     derived = tuple(_derive_dated_conditions(inputs, status))
     conditions = dedupe_conditions((*derived, *inputs.conditions))
@@ -178,12 +186,12 @@ def _derive_dated_conditions(inputs: StatusInputs, status: status_records.NodeSt
 def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatus:
     state = inputs.state
     node = inputs.settings.node.node_id
-    seen = inputs.known_nodes
-    games = _GameStatusBuilder(inputs)
-    rows = tuple(games.build_game_status(game) for game in inputs.games)
-    nodes = builders.build_node_rows(state, node, inputs.silent, inputs.versions, seen)
-    others = tuple(it for it in nodes if not it.self)
-    alive = tuple(it for it in others if it.alive)
+    known_nodes = inputs.known_nodes
+    builder = _GameStatusBuilder(inputs)
+    game_rows = tuple(builder.build_game_status(game) for game in inputs.games)
+    nodes = cluster_status.build_node_rows(state, node, inputs.silent, inputs.versions, known_nodes)
+    others = tuple(row for row in nodes if not row.self)
+    alive = tuple(peer for peer in others if peer.alive)
     leader = state.roles.get(LEADER)
     return status_records.NodeStatus(
         running=inputs.running,
@@ -197,8 +205,8 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         can_finalize=inputs.can_finalize,
         voters=inputs.voters,
         missing_voters=inputs.missing_voters,
-        alive_peers=tuple(it.node_id for it in alive),
-        alive_hosts=tuple(it.addresses[0] for it in alive if it.addresses),
+        alive_peers=tuple(peer.node_id for peer in alive),
+        alive_hosts=tuple(peer.addresses[0] for peer in alive if peer.addresses),
         alive_peer_count=len(alive),
         peers=select_listed_peers(others),
         self=_build_self_status(inputs),
@@ -212,19 +220,19 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         health=inputs.health,
         halt=state.halt,
         clock_apart_s=inputs.clock_apart_s,
-        games=rows,
-        champions=builders.build_champion_rows(rows),
-        current_net={row.game: row.current for row in rows if row.current is not None},
-        elo={game: builders.build_elo_status(state.learner(game)) for game in inputs.games},
-        jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[: status_records.JOBS_MAX]),
+        games=game_rows,
+        champions=cluster_status.build_champion_rows(game_rows),
+        current_net={row.game: row.current for row in game_rows if row.current is not None},
+        elo={game: cluster_status.build_elo_status(state.learner(game)) for game in inputs.games},
+        jobs=tuple(builder.build_job_status(job) for job in sort_active_jobs(state)[: status_records.JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_summarize_work_queue(state),
         gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
         duties=inputs.duties,
-        promotion_status=builders.build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
-        model_distribution=builders.champion_install_statuses(state, inputs.nets, inputs.settings),
+        promotion_status=cluster_status.build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
+        model_distribution=cluster_status.champion_install_statuses(state, inputs.nets, inputs.settings),
         sync_strategy=inputs.settings.exchange.strategy,
-        daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
+        daemons={service.name: build_daemon_row(service) for service in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
         waits=(),
         findings=(),
@@ -236,10 +244,10 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
 
 
 def select_listed_peers(others: tuple[status_records.NodeRow, ...]) -> tuple[status_records.NodeRow, ...]:
-    """The other nodes that fit into a status: the unhealthy ones, then those that joined first."""
-    unhealthy_first = sorted(others, key=lambda it: it.alive and not it.unfit)[: status_records.PEERS_MAX]
-    names = {it.node_id for it in unhealthy_first}
-    return tuple(it for it in others if it.node_id in names)
+    """Select the peers that fit into a status: the unhealthy ones first, then those that joined first."""
+    unhealthy_first = sorted(others, key=lambda peer: peer.alive and not peer.unfit)[: status_records.PEERS_MAX]
+    names = {peer.node_id for peer in unhealthy_first}
+    return tuple(peer for peer in others if peer.node_id in names)
 
 
 class _GameStatusBuilder:
@@ -250,12 +258,12 @@ class _GameStatusBuilder:
         self._signals = UnifiedSignalComputer(inputs.settings)
         self._scheduler = SelfplayScheduler(inputs.settings)
         self._pace = LearningLoopTuner(inputs.settings)
-        self._progress = {name: it.job_progress.progress for name, it in inputs.work.items()}
+        self._progress = {name: activity.job_progress.progress for name, activity in inputs.work.items()}
         self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
-        self._ended: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
+        self._finished_jobs: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
         for name, job in inputs.state.jobs.finished.items():
-            if job.kind != "selfplay" and job.game in self._ended:
-                self._ended[job.game][name] = job
+            if job.kind != "selfplay" and job.game in self._finished_jobs:
+                self._finished_jobs[job.game][name] = job
         self._estimators = {
             game: build_eta_estimator(self._prune_state_for_game(game), inputs.settings, inputs.now, inputs.work)
             for game in inputs.games
@@ -270,20 +278,23 @@ class _GameStatusBuilder:
         eta = self._estimators[game]
         state = eta.state
         learner = eta.state.learner(game)
-        playing = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
+        selfplay_metrics = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        per_h = inputs.games_per_h.get(game)
         total = learner.total_data_without_nodes(inputs.withdrawn)
-        if not (per_h and learner.has_learning_started):  # the first counts include the wait for the compiler
-            per_h = _reported_games_per_h(playing) or per_h
-        unsaved = self._uncounted_games(game, total.games, playing)
-        missing = signals.games_wanted - signals.new_games
-        missing = max(1, missing - unsaved) if missing > 0 else missing
-        known = game in inputs.settings.active_games
-        paused = game in inputs.settings.paused_games
-        rate = SelfplayRate(per_h, inputs.games_spread.get(game))
-        active = inputs.running and not paused
-        played = signals.new_games + unsaved
+        unsaved_games = self._uncounted_games(game, total.games, selfplay_metrics)
+        rate = self._selfplay_rate(game, selfplay_metrics)
+
+        # Unsaved games bring the next run closer, but it cannot start before they are counted.
+        missing_games = signals.games_wanted - signals.new_games
+        if missing_games > 0:
+            missing_games = max(1, missing_games - unsaved_games)
+
+        is_trained = game in inputs.settings.active_games
+        is_paused = game in inputs.settings.paused_games
+        milestones: tuple[status_records.PredictedMilestone, ...] = ()
+        if inputs.running and not is_paused:
+            milestones = predict_milestones(eta, game, missing_games, rate, held=not signals.should_train)
+        new_games = signals.new_games + unsaved_games
         return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_learning_started else "bootstrap",
@@ -297,9 +308,9 @@ class _GameStatusBuilder:
             rows=total.rows,
             evaluations=total.evaluations,
             new_games=signals.new_games,
-            unsaved_games=unsaved,
+            unsaved_games=unsaved_games,
             games_wanted=signals.games_wanted,
-            games_per_h=per_h,
+            games_per_h=rate.per_h,
             freshness_h=signals.freshness_h,
             rows_per_new_row=signals.rows_per_new_row,
             elo_per_h=signals.elo_per_h,
@@ -308,37 +319,50 @@ class _GameStatusBuilder:
             regression=signals.regression,
             losses=_latest_training_losses(state, game),
             training=signals.reason,
-            selfplay_share=0.0 if paused else self._shares.get(game),
-            share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if known else {},
-            pace=describe_learning_settings(inputs.state, self._pace, game) if known else "",
+            selfplay_share=0.0 if is_paused else self._shares.get(game),
+            share_parts=dict(self._scheduler.score_components(inputs.state, game, inputs.now)) if is_trained else {},
+            pace=describe_learning_settings(inputs.state, self._pace, game) if is_trained else "",
             held=learner.held,
             blocked=len(learner.blocked),
-            milestones=predict_milestones(eta, game, missing, rate, held=not signals.should_train) if active else (),
-            paused=paused,
+            milestones=milestones,
+            paused=is_paused,
             bundled_elo=EXPERT_ELOS.get(game) if learner.elo_scale == "ladder" else None,
             resumed_at=inputs.resumed_at.get(game),
-            step=None if paused else candidate_stage(eta, game, played, signals.games_wanted, self._progress),
+            step=None if is_paused else candidate_stage(eta, game, new_games, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
 
-    def _uncounted_games(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
-        """The games that running jobs have finished and the state has not counted.
+    def _selfplay_rate(self, game: str, selfplay_metrics: list[ProgressMetrics]) -> SelfplayRate:
+        """Return the rate at which games are counted or, until that is reliable, the one that the jobs report."""
+        inputs = self._inputs
+        per_h = inputs.games_per_h.get(game)
+        # The first counts include the wait for the compiler.
+        if not (per_h and inputs.state.learner(game).has_learning_started):
+            per_h = _reported_games_per_h(selfplay_metrics) or per_h
+        return SelfplayRate(per_h, inputs.games_spread.get(game))
 
-        A shard is counted some seconds after it was saved. Meanwhile the sum of both stays what it was.
+    def _uncounted_games(self, game: str, counted: int, playing: list[ProgressMetrics]) -> int:
+        """Count the games that running jobs have finished and the state has not counted.
+
+        A shard is counted some seconds after it was saved. Meanwhile the result is raised, so that the total on display
+        does not drop.
         """
-        before = next((it for it in self._inputs.before if it.game == game), None)
-        shown = before.games + before.unsaved_games if before is not None and playing and before.games <= counted else 0
-        return max(sum(it.unsaved_games for it in playing), shown - counted)
+        unsaved_games = sum(metrics.unsaved_games for metrics in playing)
+        previous = next((row for row in self._inputs.before if row.game == game), None)
+        if previous is None or not playing or previous.games > counted:
+            return unsaved_games
+        previous_total = previous.games + previous.unsaved_games
+        return max(unsaved_games, previous_total - counted)
 
     def _prune_state_for_game(self, game: str) -> ClusterState:
-        """The state without ended jobs of selfplay and of other configurations, which are most of up to 10,000."""
+        """Drop the finished jobs of selfplay and of other games, so that later scans of the state are quick."""
         state = self._inputs.state
-        return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._ended[game]})})
+        return state.model_copy(update={"jobs": state.jobs.model_copy(update={"finished": self._finished_jobs[game]})})
 
 
 def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
-    """Games per hour as the jobs report them, long before their first shards are counted."""
-    return 3600 * sum(it.per_s or 0.0 for it in playing) or None
+    """Sum the rates that selfplay jobs report, which are known long before their first shards are counted."""
+    return 3600 * sum(metrics.per_s or 0.0 for metrics in playing) or None
 
 
 def _build_champion_status(state: ClusterState, learner: Learner) -> status_records.ChampionStatus | None:
@@ -348,7 +372,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
     rating = learner.rating(reign.sha256)
     net = learner.nets.get(reign.sha256)
     gauntlet = _find_champion_gauntlet(state, learner.game, reign)
-    on_ladder = learner.ladder_ratings.get(reign.sha256)
+    ladder_rating = learner.ladder_ratings.get(reign.sha256)
     old_elo_at_start = reign.elo if learner.is_elo_comparable(reign.search) else None
     improved_at = max((gain.at for gain in find_gains(learner)), default=None)
     return status_records.ChampionStatus(
@@ -359,23 +383,23 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
         reason=reign.reason,
         elo=elo_at_promotion(learner, reign.sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
-        elo_at_start=old_elo_at_start if on_ladder is None else on_ladder.elo,
+        elo_at_start=old_elo_at_start if ladder_rating is None else ladder_rating.elo,
         win_rates=() if gauntlet is None else opponent_results(gauntlet),
         ablations=() if gauntlet is None else gauntlet.ablations,
         previous=learner.rollback_target,
-        vs_bundled=None if on_ladder is None else on_ladder.vs_bundled,
-        rated_at=None if on_ladder is None else on_ladder.at,
+        vs_bundled=None if ladder_rating is None else ladder_rating.vs_bundled,
+        rated_at=None if ladder_rating is None else ladder_rating.at,
         elo_scale=learner.elo_scale,
         elo_bound=None if rating is None else rating.bound,
         old_scale_elo=superseded_elo(learner, reign.sha256),
-        fails_no_net_baseline=on_ladder is not None and on_ladder.fails_no_net_baseline,
+        fails_no_net_baseline=ladder_rating is not None and ladder_rating.fails_no_net_baseline,
         improved_at=improved_at,
         plateau_since=improved_at or learner.reigns[0].at,
     )
 
 
 def _find_champion_gauntlet(state: ClusterState, game: str, reign: Reign) -> tasks.GauntletOutcome | None:
-    """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
+    """Find the results of the gauntlet that promoted the champion, if the state still has that job."""
     for job in reversed(state.jobs.finished.values()):
         outcome = job.outcome
         if job.game == game and isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
@@ -391,32 +415,32 @@ def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
 
 
 def _recent_candidates(learner: Learner) -> tuple[status_records.CandidateStatus, ...]:
-    latest = list(learner.nets.values())[: -status_records.CANDIDATES_MAX - 1 : -1]
-    ratings = {net.sha256: learner.rating(net.sha256) for net in latest}
+    latest = list(islice(reversed(learner.nets.values()), status_records.CANDIDATES_MAX))
+    ratings = [learner.rating(net.sha256) for net in latest]
     return tuple(
         status_records.CandidateStatus(
             sha256=net.sha256,
             version=net.version,
             status=net.status.value,
             at=net.at,
-            elo=None if (rating := ratings[net.sha256]) is None else rating.elo,
+            elo=None if rating is None else rating.elo,
             reason=net_status_reason(net),
         )
-        for net in latest
+        for net, rating in zip(latest, ratings, strict=True)
     )
 
 
 def sort_active_jobs(state: ClusterState) -> list[Job]:
-    """The active jobs: running ones first, and selfplay after the others, because lists are cut."""
+    """Sort the active jobs for a list that may be truncated: running before waiting, and selfplay after other kinds."""
     jobs = state.jobs.active.values()
     return sorted(jobs, key=lambda job: (job.started_at is None, job.kind == "selfplay", job.queued_at))
 
 
 def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
-    """The row of a job in a list."""
+    """Build the row of a job for a list."""
     usage = None if work is None else work.usage
-    gauge = eta.job_progress_metrics(job)
-    left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
+    metrics = eta.job_progress_metrics(job)
+    time_left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
     return status_records.JobStatusRow(
         id=job.id,
         kind=job.kind,
@@ -435,18 +459,18 @@ def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> stat
         device="" if work is None else work.device,
         ended_at=job.ended_at,
         net=job_net_digest(job),
-        share=gauge.share,
-        left_s=left.likely_s,
-        left_s_low=left.low_s,
-        left_s_high=left.high_s,
-        per_s=gauge.per_s,
-        loss=gauge.loss,
-        heuristic_share=gauge.heuristic_share,
+        share=metrics.share,
+        left_s=time_left.likely_s,
+        left_s_low=time_left.low_s,
+        left_s_high=time_left.high_s,
+        per_s=metrics.per_s,
+        loss=metrics.loss,
+        heuristic_share=metrics.heuristic_share,
     )
 
 
 def job_net_digest(job: Job) -> str | None:
-    """The digest of the net that a job has trained, or tests, or began to play with."""
+    """Return the digest of the net that a job has trained, tests, or began to play with."""
     match job.task:
         case (
             tasks.GauntletTask(candidate=net)
@@ -462,7 +486,7 @@ def job_net_digest(job: Job) -> str | None:
 
 
 def build_daemon_row(service: ServiceStatus) -> status_records.DaemonRow:
-    """The row of a service in `daemons`."""
+    """Build the row of a service for `daemons`."""
     return status_records.DaemonRow(
         state=service.state.value,
         critical=service.critical,
@@ -491,15 +515,17 @@ def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueueCounts
 
 
 def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records.PeriodicLoopRow]]:
-    """The rows of the documented loops whose service runs on this node."""
+    """Yield the name and row of each documented loop whose service runs on this node."""
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
         if (service := services.get(daemon)) is not None:
             age_s = service.progress_age_s
             state = service.state.value
-            last = None if age_s is None else inputs.now - age_s
+            last_run_at = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
-            row = status_records.PeriodicLoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=state)
+            row = status_records.PeriodicLoopRow(
+                daemon=daemon, interval_s=interval_s, last_run_at=last_run_at, state=state
+            )
             yield name, row
 
 
@@ -528,7 +554,7 @@ def _build_self_status(inputs: StatusInputs) -> status_records.OwnMachineStatus:
         cpu_percent=resources.cpu_percent if math.isfinite(resources.cpu_percent) else 0.0,
         unfit=resources.unfit,
         unfit_reason=resources.unfit_reason,
-        gpus=build_gpu_reports(resources, {name: it.gpus for name, it in inputs.work.items()}),
+        gpus=build_gpu_reports(resources, {name: activity.gpus for name, activity in inputs.work.items()}),
         gpus_total=len(resources.gpus.devices),
         gpu_trouble=resources.gpus.trouble,
     )

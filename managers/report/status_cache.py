@@ -29,15 +29,15 @@ from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 
-SUSPENDED_S = 600.0  # without an update; a running node rebuilds its status at least once a minute
+SUSPENDED_S = 600.0  # a longer gap between two updates means that the machine was asleep
 GAME_SETTINGS = frozenset({"games", "paused_games"})
-SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
+SETTLED_S = 120.0  # other nodes get this long after the start to join and copy the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
 UNHEALTHY_NODES_MAX = 20  # nodes that `/health` names
-FRESH_S = 1.0  # requests get a status that is as old as this
-NODE_S = 0.5  # of age that each member adds to a status that nobody requests, in a large cluster
+FRESH_S = 1.0  # a request may get a status that is up to this old
+NODE_S = 0.5  # in a large cluster, each member lets an unrequested status get this much older
 IDLE_AGE_MAX_S = 60.0
-REFRESH_TIMEOUT_S = 1.0  # for a new one; then requests get the latest
+REFRESH_TIMEOUT_S = 1.0  # if a rebuild takes longer, the request gets the previous status
 Monotonic = Callable[[], float]
 
 
@@ -50,7 +50,7 @@ class VoterSource(Protocol):
 
     @property
     def unresponsive_voters(self) -> tuple[str, ...]:
-        """Those of them that do not respond to this node."""
+        """The voters that do not respond to this node."""
 
 
 class NetworkObservations(Protocol):
@@ -62,7 +62,7 @@ class NetworkObservations(Protocol):
 
 
 class GameResumeTracker:
-    """Tracks when each game resumed after a pause, halt or sleep, so that none is taken for a plateau; unix seconds."""
+    """Tracks when each game resumed after a pause, halt or sleep, so that the break is not taken for a plateau."""
 
     def __init__(self) -> None:
         self._resumed_at: dict[str, float] = {}
@@ -92,27 +92,27 @@ class StatusCache:
         on_outcome: Callable[[ActivityLine], None],
         monotonic: Monotonic,
     ) -> None:
-        """`on_outcome` is called with each new line for people."""
+        """Build the first status. `on_outcome` is called with each new activity line."""
         self._pipeline = pipeline
         self._node = pipeline.node
         self._network = network
         self._on_outcome = on_outcome
         self._monotonic = monotonic
-        self._began = monotonic()
-        self._rates = defaultdict[str, GamesPerHourMeter](GamesPerHourMeter)
+        self._started_at = monotonic()
+        self._game_rates = defaultdict[str, GamesPerHourMeter](GamesPerHourMeter)
         self._samplers = defaultdict[str, CurveSampler](CurveSampler)
-        self._meter = NodeThroughputMeter()
+        self._node_rates = NodeThroughputMeter()
         self._efficiency = RentedGpuEfficiencyMeter()
         self._recent: deque[ActivityLine] = deque(maxlen=status_records.OUTCOMES_MAX)
         self._notes: tuple[str, ...] = ()
-        self.addresses: tuple[str, ...] = ()  # where the node listens
-        self._unhealthy: tuple[str, ...] = ()
+        self.addresses: tuple[str, ...] = ()  # the addresses on which the node listens
+        self._unhealthy_nodes: tuple[str, ...] = ()
         self._executor = ThreadPoolExecutor(1, "status")
         self._refresh_lock = asyncio.Lock()
-        self._made_at = self._began
+        self._built_at = self._started_at
         self._resume_times = GameResumeTracker()
-        self._sampled: tuple[Condition, ...] = ()  # too costly to poll every second
-        self._forwarded: tuple[Condition, ...] = ()  # by the other members
+        self._sampled: tuple[Condition, ...] = ()  # this node's conditions that are too costly to poll every second
+        self._forwarded: tuple[Condition, ...] = ()  # the conditions that other members have reported
         self._node.conditions.add_source(lambda: self._sampled)
         self.status, self.content, _ = _build_and_encode(self._collect_inputs())
         pipeline.consensus.on_applied(self._on_applied)
@@ -123,23 +123,23 @@ class StatusCache:
         return self._pipeline.consensus.state
 
     def known_nodes(self) -> NodesSnapshot:
-        """All that this node knows about other nodes now, and about itself."""
+        """Return what this node currently knows about all nodes, including itself."""
         return self._known_nodes(self.health())
 
     def _known_nodes(self, own_health: Health) -> NodesSnapshot:
         now = self._node.clock()
         node = self._node.name
-        heard = self._node.membership.nodes_snapshot(self.state, self._monotonic())
+        snapshot = self._node.membership.nodes_snapshot(self.state, self._monotonic())
         degraded = {  # gossip carries only a short code, and only for services
             condition.node: f"degraded: {condition.message}"
             for condition in reversed(self._forwarded)
-            if heard.health.get(condition.node, "ok") == "ok"
+            if snapshot.health.get(condition.node, "ok") == "ok"
         }
         return replace(
-            heard,
-            outputs=self._meter.by_node(now),
-            reports={**heard.reports, node: self._node.report},
-            health={**heard.health, **degraded, node: own_health.summary},
+            snapshot,
+            outputs=self._node_rates.by_node(now),
+            reports={**snapshot.reports, node: self._node.report},
+            health={**snapshot.health, **degraded, node: own_health.summary},
             probed=self._node.status.probe_results,
         )
 
@@ -151,17 +151,20 @@ class StatusCache:
         problem = self._pipeline.consensus.write_problem
         own = filter(degrades_health, self._node.conditions.observed)
         warnings = (condition.summary for condition in pick_top_conditions(own, HEALTH_CONDITIONS_MAX))
-        return compute_health(services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy)
+        return compute_health(
+            services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy_nodes
+        )
 
     def health_conditions(self) -> tuple[Condition, ...]:
-        """The most important conditions of this node and, on the leader, of the other members."""
+        """Return the most important conditions of this node and, on the leader, of the other members."""
         conditions = dedupe_conditions((*self._node.conditions.active, *self._forwarded))
         return pick_top_conditions(conditions, HEALTH_CONDITIONS_MAX)
 
     def _collect_own_conditions(self) -> Iterator[Condition]:
         node = self._node
         yield from self._pipeline.conditions
-        yield from node.status.state_risks if self.uptime_s >= SETTLED_S else ()
+        if self.uptime_s >= SETTLED_S:
+            yield from node.status.state_risks
         yield from node.status.settings_conflicts
         yield from node.membership.schemas.outdated_node_conditions(self.state, self._monotonic())
         for condition in node.machine.conditions:
@@ -175,30 +178,35 @@ class StatusCache:
     async def refresh(self, older_than_s: float = 0.0) -> None:
         """Rebuild the status in a thread if it is old."""
         async with self._refresh_lock:
-            began = self._monotonic()
-            if began - self._made_at < older_than_s:
+            started_at = self._monotonic()
+            if started_at - self._built_at < older_than_s:
                 return
+
             inputs = replace(self._collect_inputs(), before=self.status.games)
             building = asyncio.get_running_loop().run_in_executor(self._executor, _build_and_encode, inputs)
             self.status, self.content, derived = await building
-            self._made_at = began
+            self._built_at = started_at
             self._node.conditions.set_derived(derived)
+
             for game in self.status.games:
                 self._samplers[game.game].record(self.status.at, game, self.status.jobs)
 
     def curve_samples(self, game: str) -> tuple[CurveSample, ...]:
-        """How a configuration has developed since this node started."""
+        """Return the samples of a game's live curves since this node started."""
         return self._samplers[game].samples if game in self._samplers else ()
 
     @property
     def idle_refresh_s(self) -> float:
-        """How old the status may get without a request: its cost grows with the cluster. The leader's stays fresh."""
-        is_spared = is_large_cluster(self.state) and not self._node.is_leader
-        return min(IDLE_AGE_MAX_S, NODE_S * len(self.state.members)) if is_spared else 0.0
+        """The age that the status may reach while nobody requests it.
+
+        Building a status costs more as the cluster grows, so the followers of a large cluster do it less often.
+        """
+        can_wait = is_large_cluster(self.state) and not self._node.is_leader
+        return min(IDLE_AGE_MAX_S, NODE_S * len(self.state.members)) if can_wait else 0.0
 
     async def refresh_if_stale(self) -> None:
-        """Rebuild the status for a request, unless it is new or that takes too long."""
-        if self._monotonic() - self._made_at < FRESH_S:
+        """Rebuild a stale status for a request, and wait at most REFRESH_TIMEOUT_S for it."""
+        if self._monotonic() - self._built_at < FRESH_S:
             return
         with suppress(TimeoutError):
             async with asyncio.timeout(REFRESH_TIMEOUT_S):
@@ -207,7 +215,7 @@ class StatusCache:
     @property
     def uptime_s(self) -> float:
         """Seconds since the node started."""
-        return self._monotonic() - self._began
+        return self._monotonic() - self._started_at
 
     def close(self) -> None:
         """Stop the thread that builds the status."""
@@ -217,16 +225,20 @@ class StatusCache:
         pipeline = self._pipeline
         now = self._node.clock()
         self._record_selfplay_rates(now)
+
         self._sampled = tuple(self._collect_own_conditions())
         self._forwarded = pick_top_conditions(self._node.member_conditions, status_records.CONDITIONS_MAX)
         active = self._node.conditions.refresh()
+
+        # The health lists the unhealthy nodes, so it is computed again below, once they are known.
         services = tuple(self._node.service_statuses.values())
         silent = self._node.silent_nodes
         known_nodes = self._known_nodes(self._health(services))
-        self._unhealthy = describe_unhealthy_nodes(silent, known_nodes.unfit)
+        self._unhealthy_nodes = describe_unhealthy_nodes(silent, known_nodes.unfit)
+
         schemas = self._node.membership.schemas
-        at = self._monotonic()
-        lease_start = at - self._node.settings.jobs.lease_seconds
+        monotonic_now = self._monotonic()
+        lease_start = monotonic_now - self._node.settings.jobs.lease_seconds
         return StatusInputs(
             state=self.state,
             settings=self._node.settings,
@@ -245,8 +257,8 @@ class StatusCache:
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,
             work=collect_job_activity(pipeline),
-            games_per_h={game: rate.games_per_h(now) for game, rate in self._rates.items()},
-            games_spread={game: rate.range_per_h(now) for game, rate in self._rates.items()},
+            games_per_h={game: rate.games_per_h(now) for game, rate in self._game_rates.items()},
+            games_spread={game: rate.range_per_h(now) for game, rate in self._game_rates.items()},
             recent=tuple(self._recent),
             events=pipeline.journal.latest(status_records.EVENTS_MAX),
             promotions=pipeline.promotion.accepted_tickets(status_records.REQUESTS_MAX),
@@ -265,7 +277,10 @@ class StatusCache:
         )
 
     def _measure_gpu_efficiency(self, known_nodes: NodesSnapshot, silent: Mapping[str, str]) -> GpuEfficiency | None:
-        """Only the leader has the heartbeats for this; a node that leads again starts afresh."""
+        """Update and return the GPU efficiency.
+
+        Only the leader has the heartbeats for this. Other nodes reset their measurement and return None.
+        """
         if self._node.is_leader:
             withdrawn = self._pipeline.files.guest_withdrawal_times()
             self._efficiency.record(self._monotonic(), self.state, known_nodes.reports, silent, withdrawn)
@@ -277,10 +292,12 @@ class StatusCache:
     def _record_selfplay_rates(self, now: float) -> None:
         """Measure how fast the games of each configuration and of each node increase."""
         state = self.state
-        games = {it.game for it in state.jobs.active.values() if it.kind == "selfplay" and it.node is not None}
-        for game in {*self._node.games, *self._rates}:
-            self._rates[game].record(now, state.learner(game).total_data.games, is_playing=game in games)
-        self._meter.record(now, state)
+        playing_games = {
+            job.game for job in state.jobs.active.values() if job.kind == "selfplay" and job.node is not None
+        }
+        for game in {*self._node.games, *self._game_rates}:
+            self._game_rates[game].record(now, state.learner(game).total_data.games, is_playing=game in playing_games)
+        self._node_rates.record(now, state)
 
     def _on_applied(self, _before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         for outcome in describe_transitions(after, result):
@@ -294,9 +311,9 @@ class StatusCache:
 
 
 def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
-    """The nodes that are silent or get no jobs, each with the reason and what to do."""
+    """Describe the nodes that are silent or get no jobs, each with the reason and what to do."""
     remedy = "restart it, or remove it from the cluster (ringrift-p2p nodes remove)"
-    reasons = {**{node: f"{how}: {remedy}" for node, how in silent.items()}, **unfit}
+    reasons = {**{node: f"{silence}: {remedy}" for node, silence in silent.items()}, **unfit}
     return tuple(f"{node}: {reason}" for node, reason in sorted(reasons.items())[:UNHEALTHY_NODES_MAX])
 
 

@@ -31,7 +31,8 @@ FINDING_KINDS = {
     ConditionType.PEER_MISCONFIGURED: "peers",
     ConditionType.GPU_DEGRADED: "gpu",
 }
-CANONICAL = frozenset({"repaired", "damaged", "missing", "failed"})  # the kinds of ChampionNotInstalled: its reasons
+# The kinds of findings about a champion's installed file; each is a reason of ChampionNotInstalled.
+CANONICAL = frozenset({"repaired", "damaged", "missing", "failed"})
 NOTE_TYPES = frozenset(
     {
         ConditionType.PEER_MISCONFIGURED,
@@ -66,7 +67,7 @@ class FindingRow(StateRecord):
     what: str  # one of FINDING_KINDS or CANONICAL
     text: Line
     game: str = ""
-    sha256: str | None = None  # of a canonical file
+    sha256: str | None = None  # the digest of the champion file, in a finding about one
     advice: Line = ""
     node: str = ""
 
@@ -97,7 +98,7 @@ class SlowdownCause(StateRecord):
 
 
 def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
-    """The rows for those of a node's own conditions that have a released kind."""
+    """Yield a `findings` row for each of a node's own conditions that has a released kind."""
     for condition in conditions:
         text = condition.message
         game = condition.game
@@ -110,7 +111,7 @@ def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
 
 
 def render_wait_row(condition: Condition) -> WaitReasonRow:
-    """The row for a condition of a controller."""
+    """Render a decider's reason for waiting as a row of `waits`."""
     return WaitReasonRow(
         game=condition.game,
         what=condition.subject,
@@ -121,7 +122,7 @@ def render_wait_row(condition: Condition) -> WaitReasonRow:
 
 
 def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
-    """The rows for those conditions of a machine that have a released kind."""
+    """Yield a `causes` row for each condition of a machine that has a released kind."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
             text = condition.summary
@@ -133,6 +134,7 @@ def _remedy_button(condition: Condition, node: str) -> RemedyButton | None:
     if condition.type is ConditionType.NODE_IDLE:
         is_halted = condition.reason == ConditionType.HALTED
         return RESUME if is_halted else RemedyButton(label="See waiting jobs", view="jobs")
-    if action := {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}.get(condition.reason):
+    actions = {unschedulable.SILENT: "remove", unschedulable.PAUSED: "resume"}
+    if action := actions.get(condition.reason):
         return RemedyButton(label=action.title(), method="POST", path=f"/admin/nodes/{node}/{action}", body={})
     return None

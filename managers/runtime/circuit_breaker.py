@@ -23,7 +23,7 @@ from ringrift_core.errors import InvalidArgumentError
 
 FAILURE_THRESHOLD = 3
 RESET_TIMEOUT_S = 300.0
-TARGETS_MAX = 1024  # whose failures are remembered
+TARGETS_MAX = 1024  # the failures of at most this many targets are remembered
 TARGET_CHARS_MAX = 200
 
 
@@ -41,9 +41,9 @@ class BreakerStatus:
 
     target: str
     circuit: CircuitState
-    failures: int  # in a row
-    reason: str  # of the last one
-    retry_in_s: float  # until a test call may go through; 0 when calls may go through now
+    failures: int  # consecutive failures
+    reason: str  # the reason of the last failure
+    retry_in_s: float  # the time until a test call may go through; 0 when calls may go through now
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +62,8 @@ class _FailureRecord:
     reason: str
     failed_at: float
     retry_at: float | None = None  # None: closed
-    tried: int = 0  # test calls that went through since retry_at
-    tried_at: float = 0.0  # the last of them
+    test_calls: int = 0  # test calls that went through since retry_at
+    tested_at: float = 0.0  # when the last test call went through
 
     def circuit_state(self, now: float) -> CircuitState:
         if self.retry_at is None:
@@ -72,7 +72,7 @@ class _FailureRecord:
 
 
 class CircuitBreaker:
-    """The circuits of all targets of one kind of call; for one thread."""
+    """The circuits of all targets of one kind of call. It is not thread-safe."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class CircuitBreaker:
         half_open_calls: int = 1,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`clock` gives seconds that never decrease. InvalidArgumentError for invalid numbers."""
+        """Create a breaker whose `clock` returns monotonic seconds. Raise InvalidArgumentError for invalid numbers."""
         if not (failure_threshold >= 1 and half_open_calls >= 1 and 0 < reset_timeout_seconds < math.inf):
             raise InvalidArgumentError(
                 f"invalid circuit breaker: failure_threshold={failure_threshold}, "
@@ -92,12 +92,12 @@ class CircuitBreaker:
         self._reset_s = reset_timeout_seconds
         self._half_open_calls = half_open_calls
         self._clock = clock
-        self._records: dict[str, _FailureRecord] = {}  # of those that failed since their last success
+        self._records: dict[str, _FailureRecord] = {}  # the targets that have failed since their last success
 
     def can_execute(self, target: str | None = None) -> bool:
-        """Whether a call may go through now; in a half-open circuit it is then counted as a test call.
+        """Return whether a call may go through now. In a half-open circuit, it is then counted as a test call.
 
-        Without a target: whether every circuit lets calls through; nothing is counted.
+        Without a target, return whether every circuit lets calls through, and count nothing.
         """
         now = self._clock()
         if target is None:
@@ -107,8 +107,8 @@ class CircuitBreaker:
             return True
         if not self._allows_call(record, now):
             return False
-        record.tried = 1 if self._is_trial_expired(record, now) else record.tried + 1
-        record.tried_at = now
+        record.test_calls = 1 if self._is_trial_expired(record, now) else record.test_calls + 1
+        record.tested_at = now
         return True
 
     def record_success(self, target: str) -> None:
@@ -118,7 +118,7 @@ class CircuitBreaker:
             del self._records[target]
 
     def record_failure(self, target: str, reason: str = "") -> None:
-        """Report that a call failed. InvalidArgumentError for a target whose name is too long."""
+        """Report that a call failed. Raise InvalidArgumentError if the target's name is too long."""
         if len(target) > TARGET_CHARS_MAX:
             raise InvalidArgumentError(
                 f"a target name can have at most {TARGET_CHARS_MAX} characters; got {target[:60]!r}..."
@@ -127,14 +127,18 @@ class CircuitBreaker:
         record = self._records.get(target)
         if record is None:
             self._evict_if_full()
-            record = self._records[target] = _FailureRecord(0, "", now)
+            record = _FailureRecord(failures=0, reason="", failed_at=now)
+            self._records[target] = record
+
         circuit = record.circuit_state(now)
         if circuit is CircuitState.OPEN:
             return
-        record.failures, record.reason, record.failed_at = record.failures + 1, one_line(reason), now
+        record.failures += 1
+        record.reason = one_line(reason)
+        record.failed_at = now
         if circuit is CircuitState.HALF_OPEN or record.failures >= self._threshold:
             record.retry_at = now + self._reset_s
-            record.tried = 0
+            record.test_calls = 0
 
     def forget(self, target: str) -> None:
         """Reset a target's circuit, because the target is no longer the one that failed."""
@@ -146,25 +150,29 @@ class CircuitBreaker:
         return CircuitState.CLOSED if record is None else record.circuit_state(self._clock())
 
     def reason(self, target: str) -> str:
-        """Why the last failed call to a target failed; "" if none has failed since its last success."""
+        """Return why the last call to a target failed, or "" if none has failed since its last success."""
         record = self._records.get(target)
         return "" if record is None else record.reason
 
     def status(self) -> tuple[BreakerStatus, ...]:
-        """The circuits of all targets that have failed since their last success, sorted by name."""
+        """Return the circuits of all targets that have failed since their last success, sorted by name."""
         now = self._clock()
-        return tuple(
-            BreakerStatus(target, it.circuit_state(now), it.failures, it.reason, max(0.0, (it.retry_at or now) - now))
-            for target, it in sorted(self._records.items())
-        )
+        statuses = []
+        for target, record in sorted(self._records.items()):
+            retry_in_s = max(0.0, (record.retry_at or now) - now)
+            statuses.append(
+                BreakerStatus(target, record.circuit_state(now), record.failures, record.reason, retry_in_s)
+            )
+        return tuple(statuses)
 
     def rows(self, wall: float) -> tuple[StoredCircuit, ...]:
-        """The state of the breaker for each target, to store on disk; `wall` is the present time in unix seconds."""
+        """Export the circuits, to be stored on disk. `wall` is the present time in unix seconds."""
         now = self._clock()
-        return tuple(
-            StoredCircuit(target, it.failures, it.reason, None if it.retry_at is None else wall + it.retry_at - now)
-            for target, it in sorted(self._records.items())
-        )
+        circuits = []
+        for target, record in sorted(self._records.items()):
+            retry_at = None if record.retry_at is None else wall + record.retry_at - now
+            circuits.append(StoredCircuit(target, record.failures, record.reason, retry_at))
+        return tuple(circuits)
 
     def restore(self, rows: Iterable[StoredCircuit], wall: float) -> None:
         """Load circuits that were stored before a restart; none stays open for longer than `reset_timeout_seconds`."""
@@ -182,13 +190,14 @@ class CircuitBreaker:
             case CircuitState.OPEN:
                 return False
             case CircuitState.HALF_OPEN:
-                return record.tried < self._half_open_calls or self._is_trial_expired(record, now)
+                return record.test_calls < self._half_open_calls or self._is_trial_expired(record, now)
 
     def _is_trial_expired(self, record: _FailureRecord, now: float) -> bool:
-        return record.tried > 0 and now - record.tried_at >= self._reset_s
+        return record.test_calls > 0 and now - record.tested_at >= self._reset_s
 
     def _evict_if_full(self) -> None:
         """Forget one target when there are too many: closed circuits before open ones, the earliest first."""
-        if len(self._records) >= TARGETS_MAX:
-            least = min(self._records, key=lambda it: (self._records[it].retry_at or 0.0, self._records[it].failed_at))
-            del self._records[least]
+        records = self._records
+        if len(records) >= TARGETS_MAX:
+            victim = min(records, key=lambda target: (records[target].retry_at or 0.0, records[target].failed_at))
+            del records[victim]

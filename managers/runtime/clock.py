@@ -9,19 +9,19 @@ import sys
 import time
 from collections.abc import Callable
 
-AGREEMENT_S = 60.0  # by which the clocks of two nodes may differ
+AGREEMENT_S = 60.0  # two clocks agree if they differ by at most this much
 STEP_MIN_S = 5.0  # a smaller lag is harmless
 # Every Linux has this clock, but some of conda's Pythons lack its name.
 BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
 
 
 def seconds_since_boot() -> float:
-    """Monotonic seconds that keep counting while the machine sleeps; on macOS CLOCK_MONOTONIC does."""
+    """Return monotonic seconds that keep counting while the machine sleeps, as CLOCK_MONOTONIC does on macOS."""
     return time.clock_gettime(BOOT_CLOCK)
 
 
 class SteadyClock:
-    """A clock; calling it returns the time."""
+    """A clock that never goes back. Calling it returns the time."""
 
     def __init__(
         self,
@@ -30,13 +30,13 @@ class SteadyClock:
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the one place where the loop's clock is set
         monotonic: Callable[[], float] = seconds_since_boot,
     ) -> None:
-        """`at_least` is the latest time in the replicated state; this clock starts there if the machine's is behind."""
+        """Start at the machine's time, or at `at_least`, the latest time in the replicated state, if that is later."""
         self._wall = wall
         self._monotonic = monotonic
         self._offset = max(at_least, wall()) - monotonic()
 
     def __call__(self) -> float:
-        """Unix seconds."""
+        """Return the time in unix seconds."""
         return self._monotonic() + self._offset
 
     @property
@@ -45,7 +45,7 @@ class SteadyClock:
         return self._wall() - self()
 
     def catch_up_with_peer(self, peer_time: float) -> float:
-        """Step forward if another node's SteadyClock and this machine agree that it is later; returns the seconds."""
+        """Step forward if another node's clock and this machine's agree that it is later. Return the seconds."""
         wall = self._wall()
         step_s = min(wall, peer_time) - self()
         if step_s < STEP_MIN_S or abs(wall - peer_time) > AGREEMENT_S:

@@ -20,7 +20,7 @@ from managers.runtime.service import Service
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord, Time
 
-POLL_S = 1.0  # between two polls of the sources
+POLL_S = 1.0  # the time between two polls of the sources
 POLL_TIMEOUT_S = 30.0
 Reason = Annotated[str, Field(pattern="^[A-Za-z0-9_]{0,64}$")]
 
@@ -199,7 +199,7 @@ class ConditionRegistry:
     """The active conditions of one process. Use it from the event loop only."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` returns unix seconds."""
+        """Create an empty registry. `clock` returns unix seconds."""
         self._clock = clock
         self._sources: list[ConditionSource] = []
         self._listeners: list[TransitionListener] = []
@@ -270,12 +270,14 @@ def join_clauses(*clauses: str) -> str:
     """Join the non-empty texts: by a space after a full sentence, otherwise by a colon."""
     line = ""
     for clause in filter(None, clauses):
-        line += f"{' ' if line.endswith('.') else ': '}{clause}" if line else clause
+        if line:
+            line += " " if line.endswith(".") else ": "
+        line += clause
     return line
 
 
 def dedupe_conditions(conditions: Iterable[Condition]) -> list[Condition]:
-    """The most severe first; of those with the same key, only the first."""
+    """Sort conditions by severity, the most severe first, and keep only the first with each key."""
     unique: dict[ConditionKey, Condition] = {}
     for condition in sort_by_severity(conditions):
         unique.setdefault(condition.key, condition)
@@ -283,16 +285,17 @@ def dedupe_conditions(conditions: Iterable[Condition]) -> list[Condition]:
 
 
 def pick_top_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
-    """At most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
+    """Pick at most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
     ordered = sort_by_severity(conditions)
-    seen = Counter[ConditionType]()
-    turns = []
+    type_counts = Counter[ConditionType]()
+    turns = []  # the n-th condition of a type gets turn n
     for index, condition in enumerate(ordered):
-        seen[condition.type] += 1
-        turns.append((seen[condition.type], index))
-    return tuple(ordered[index] for index in sorted(index for _, index in sorted(turns)[:count]))
+        type_counts[condition.type] += 1
+        turns.append((type_counts[condition.type], index))
+    picked_indices = [index for _, index in sorted(turns)[:count]]
+    return tuple(ordered[index] for index in sorted(picked_indices))
 
 
 def sort_by_severity(conditions: Iterable[Condition]) -> list[Condition]:
-    """The most severe first; equally severe conditions keep their order."""
+    """Sort conditions with the most severe first. Equally severe conditions keep their order."""
     return sorted(conditions, key=lambda condition: -tuple(Severity).index(condition.severity))

@@ -46,7 +46,7 @@ class DutyStatus(StateRecord):
     last_success_at: float | None = None  # unix seconds; None: this process knows of no success
     deadline_s: float  # how long pending work may go without success or progress
     waiting_s: float = 0.0  # how much of the deadline has passed
-    last_error: Line = ""  # since the last success
+    last_error: Line = ""  # the latest error since the last success
 
 
 class Duty:
@@ -71,10 +71,11 @@ class Duty:
         self._last_success_at: float | None = None
         self._waiting_s = 0.0
         self._failures = 0
-        self._error = self._remedy = ""
+        self._error = ""
+        self._remedy = ""
 
     def record_success(self, at: float | None = None) -> None:
-        """The work achieved its outcome, or verified that nothing is left to do.
+        """Record that the work achieved its outcome, or verified that nothing is left to do.
 
         `at` dates a success that was read from storage; it is ignored unless it is later than the last one.
         """
@@ -83,11 +84,11 @@ class Duty:
             self._reset()
 
     def record_progress(self) -> None:
-        """Long work advanced measurably: restart the deadline. A reported failure remains until a success."""
+        """Restart the deadline, because long work has advanced. A reported failure remains until a success."""
         self._waiting_s = 0.0
 
     def record_failure(self, error: str, remedy: str = "") -> None:
-        """An attempt failed. `remedy` replaces the general one until the next success or failure."""
+        """Record a failed attempt. `remedy` replaces the general one until the next success or failure."""
         self._failures += 1
         self._error = error
         self._remedy = remedy
@@ -105,12 +106,14 @@ class Duty:
             self.record_success()
 
     def advance_time(self, elapsed_s: float) -> None:
-        """Let time pass and update the state; for the registry."""
+        """Let time pass and update the state. Only the registry calls this."""
         if not self._is_pending():
             self._reset()
             self._state = "idle"
             return
-        self._waiting_s += 0.0 if self._is_blocked() else elapsed_s
+
+        if not self._is_blocked():
+            self._waiting_s += elapsed_s
         is_overdue = self._waiting_s >= self._deadline_s()
         failed_too_often = self.spec.failures_max is not None and self._failures >= self.spec.failures_max
         if self._failures and (is_overdue or failed_too_often or self._state == "failing"):
@@ -138,7 +141,7 @@ class Duty:
         )
 
     def build_condition(self, node: str) -> Condition | None:
-        """The condition of a failing or overdue duty, else None."""
+        """Build the condition of a failing or overdue duty. A healthy duty has none."""
         if not self.is_unhealthy:
             return None
         title = self.spec.title.format(game=self.game)
@@ -161,14 +164,18 @@ class Duty:
         self._state = "ok"
         self._waiting_s = 0.0
         self._failures = 0
-        self._error = self._remedy = ""
+        self._error = ""
+        self._remedy = ""
 
 
 class DutyRegistry:
     """The duties of one process, as a source of its conditions. Use it from the event loop only."""
 
     def __init__(self, conditions: ConditionRegistry, clock: Callable[[], float], node: str = "") -> None:
-        """`clock` returns unix seconds; `node` is the name of this process in its cluster, if it has one."""
+        """Add the duties as a source of `conditions`.
+
+        `clock` returns unix seconds. `node` is the name of this process in its cluster, if it has one.
+        """
         self._clock = clock
         self._node = node
         self._duties: dict[tuple[str, str], Duty] = {}
@@ -192,7 +199,8 @@ class DutyRegistry:
         The callables run at every poll, so they must be quick and do no I/O.
         """
         get_deadline_s = deadline_s if callable(deadline_s) else lambda: deadline_s
-        duty = self._duties[spec.name, game] = Duty(spec, game, get_deadline_s, is_pending, is_blocked, self._clock)
+        duty = Duty(spec, game, get_deadline_s, is_pending, is_blocked, self._clock)
+        self._duties[spec.name, game] = duty
         return duty
 
     def unregister(self, duty: Duty) -> None:
@@ -223,4 +231,4 @@ class DutyRegistry:
 def _format_duration(seconds: float) -> str:
     if seconds < 120:
         return f"{seconds:.0f} s"
-    return f"{seconds // 60:.0f} minutes" if seconds < 7200 else f"{seconds // 3600:.0f} hours"
+    return f"{seconds // 60:.0f} minutes" if seconds < 2 * 3600 else f"{seconds // 3600:.0f} hours"

@@ -35,7 +35,7 @@ async def every(
     Each tick is delayed by a random share of the interval, up to `jitter`, drawn from `rng`. Setting `wake`, which is
     cleared before each run, starts the next run early, but not within `min_interval_s` of the start of the last one.
     `beat` is called after each run. A run that takes longer than `timeout_s` is cancelled and raises TimeoutError.
-    A callable `interval_s` is read after each run. InvalidArgumentError for invalid intervals or jitter.
+    A callable `interval_s` is read after each run. Invalid intervals or jitter raise InvalidArgumentError.
     """
     get_interval_s = interval_s if callable(interval_s) else lambda: interval_s
     _validate_timing(get_interval_s(), jitter, min_interval_s, has_rng=rng is not None)
@@ -44,17 +44,19 @@ async def every(
     while True:
         if wake is not None:
             wake.clear()  # before the run, so that a wake during it leads to another run
-        began = time()
+        started_at = time()
         async with asyncio.timeout(timeout_s):
             await action()
         if beat is not None:
             beat()
+
         due = next_tick_time(origin, get_interval_s(), time())
         if rng is not None:
             due += jitter * get_interval_s() * float(rng.random())
         await _sleep_until_due_or_woken(wake, due)
-        if (early := began + min_interval_s - time()) > 0:
-            await asyncio.sleep(early)
+        too_early_s = started_at + min_interval_s - time()
+        if too_early_s > 0:
+            await asyncio.sleep(too_early_s)
 
 
 def periodic_service(
@@ -66,7 +68,7 @@ def periodic_service(
     wake: asyncio.Event | None = None,
     min_interval_s: float = 0.0,
 ) -> Service:
-    """A service that does nothing but run `action` as `every` does."""
+    """Create a service that only runs `action` periodically, as `every` does."""
 
     async def run(beat: Beat) -> None:
         await every(interval_s, action, timeout_s=timeout_s, wake=wake, min_interval_s=min_interval_s, beat=beat)
@@ -83,14 +85,14 @@ async def wait_for_tick(interval_s: float) -> float:
 
 
 def next_tick_time(origin: float, interval_s: float, now: float) -> float:
-    """The first of origin, origin + interval_s, .. that is later than now."""
+    """Return the first time `origin + n * interval_s` that is later than `now`."""
     ticks = math.floor((now - origin) / interval_s) + 1
     due = origin + ticks * interval_s
     return due if due > now else origin + (ticks + 1) * interval_s  # rounding may end on now
 
 
 def _tick_origin() -> float:
-    """Where the grid of the running event loop begins: at the first call."""
+    """Return the start of the running event loop's grid, which is the time of the first call."""
     loop = asyncio.get_running_loop()
     return _ORIGINS.setdefault(loop, loop.time())
 
@@ -100,7 +102,10 @@ async def _sleep_until_due_or_woken(wake: asyncio.Event | None, due: float) -> N
     wake = wake or asyncio.Event()
     timer = asyncio.get_running_loop().call_at(due, wake.set)
     try:
-        await (asyncio.sleep(0) if wake.is_set() else wake.wait())
+        if wake.is_set():
+            await asyncio.sleep(0)
+        else:
+            await wake.wait()
     finally:
         timer.cancel()
 

@@ -35,20 +35,23 @@ def compute_health(
     halted: bool,
     nodes: tuple[str, ...] = (),
 ) -> Health:
-    """Failing when a critical service is down or stalled, or when the state cannot be written (`write_problem`).
+    """Compute the health of this node.
 
-    `nodes` says what is wrong with nodes of the cluster; this one may still be working.
+    It is failing if a critical service is down or stalled, or if the state cannot be written (`write_problem`). `nodes`
+    says what is wrong with nodes of the cluster, which does not affect this node's status.
     """
-    down = [it for it in services if it.state not in HEALTHY_STATES or it.stalled]
-    reasons = [f"{it.name} {_describe_service_problem(it)}" for it in down if it.critical]
+    down = [service for service in services if service.state not in HEALTHY_STATES or service.stalled]
+    reasons = [f"{service.name} {_describe_service_problem(service)}" for service in down if service.critical]
     if write_problem:
         reasons.append(f"the cluster's state cannot be saved: {write_problem}")
-    return Health(
-        status="failing" if reasons else "halted" if halted else "ok",
-        reasons=tuple(reasons),
-        degraded=(*(f"{it.name} {_describe_service_problem(it)}" for it in down if not it.critical), *warnings),
-        nodes=nodes,
-    )
+    degraded = [f"{service.name} {_describe_service_problem(service)}" for service in down if not service.critical]
+
+    status: Literal["ok", "halted", "failing"] = "ok"
+    if reasons:
+        status = "failing"
+    elif halted:
+        status = "halted"
+    return Health(status=status, reasons=tuple(reasons), degraded=(*degraded, *warnings), nodes=nodes)
 
 
 def degrades_health(condition: Condition) -> bool:
@@ -57,5 +60,5 @@ def degrades_health(condition: Condition) -> bool:
 
 
 def _describe_service_problem(service: ServiceStatus) -> str:
-    how = "is stalled" if service.stalled else f"is {service.state.value}"
-    return f"{how}: {service.last_error}" if service.last_error else how
+    problem = "is stalled" if service.stalled else f"is {service.state.value}"
+    return f"{problem}: {service.last_error}" if service.last_error else problem

@@ -28,14 +28,17 @@ class _ResolvedSettings:
     current: Settings
     for_own_jobs: Settings
     unusable: Mapping[str, str] = field(default_factory=dict)  # reasons by key
-    derived: dict[object, object] = field(default_factory=dict)  # by factory
+    derived: dict[object, object] = field(default_factory=dict)  # the cache of `derive_cached`, by factory
 
 
 class LiveSettings:
     """The effective settings of one node. The local ones apply without a `source`, and while its state has none."""
 
     def __init__(self, local: Settings, source: StateSource | None = None, *, prefer_local: bool = False) -> None:
-        """`prefer_local` lets explicit local values win, for a command that runs a node only for its own request."""
+        """Combine the local settings with those in the state of `source`.
+
+        `prefer_local` lets explicit local values win, for a command that runs a node only for its own request.
+        """
         self.local = local
         self._source = source
         self._prefer_local = prefer_local
@@ -68,7 +71,7 @@ class LiveSettings:
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 
     def derive_cached(self, factory: Callable[[Settings], T]) -> T:
-        """`factory(current)`, cached until the settings change; pass a class or a method, not a new lambda."""
+        """Return `factory(current)`, cached until the settings change. Pass a class or a method, not a new lambda."""
         snapshot = self._refresh()
         if factory not in snapshot.derived:
             snapshot.derived[factory] = factory(snapshot.current)
@@ -78,23 +81,25 @@ class LiveSettings:
         values = None if self._source is None else _get_cluster_values(self._source.state)
         snapshot = self._snapshot
         if values is not snapshot.values:
-            self._snapshot = snapshot = _merge_settings(self.local, values, prefer_local=self._prefer_local)
+            snapshot = _merge_settings(self.local, values, prefer_local=self._prefer_local)
+            self._snapshot = snapshot
         return snapshot
 
 
 def resolve_settings(local: Settings, state: ClusterState, *, prefer_local: bool = False) -> Settings:
-    """The effective settings for a state that was read from a stopped node's folder."""
+    """Return the effective settings for a state that was read from a stopped node's folder."""
     return _merge_settings(local, _get_cluster_values(state), prefer_local=prefer_local).current
 
 
 def list_cluster_games(state: ClusterState, settings: Settings) -> tuple[str, ...]:
-    """The games of the cluster, paused ones included; never empty.
+    """List the games of the cluster, including paused ones. There is always at least one.
 
     While the state has no settings, only the leader knows them. Other nodes go by what the cluster is playing.
     """
     leader = state.roles.get(LEADER)
     if state.settings is not None or leader is None or leader.node == settings.node.node_id:
         return settings.games
+
     configured = [game for game in settings.games if "games" in settings.model_fields_set or game in state.learners]
     played_at = {game: learner.total_data.newest_at for game, learner in state.learners.items()}
     since = max(played_at.values(), default=0.0) - PLAYED_RECENTLY_S

@@ -22,13 +22,18 @@ COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 
 
 def compile_secrets_pattern(secrets: Iterable[str]) -> re.Pattern[str] | None:
-    """A pattern that finds the secrets, also as Python's repr and URLs write them; None if there are none."""
-    variants = {it for secret in secrets if secret for it in (secret, repr(secret)[1:-1], quote(secret, safe=""))}
-    return re.compile("|".join(map(re.escape, sorted(variants, key=len, reverse=True)))) if variants else None
+    """Compile a pattern that finds the secrets, also as `repr` and URLs write them. Return None without secrets."""
+    variants = {
+        variant for secret in secrets if secret for variant in (secret, repr(secret)[1:-1], quote(secret, safe=""))
+    }
+    if not variants:
+        return None
+    longest_first = sorted(variants, key=len, reverse=True)  # one secret may begin with another
+    return re.compile("|".join(map(re.escape, longest_first)))
 
 
 def list_secret_settings(settings: object) -> Iterator[str]:
-    """The values of all secret fields in a tree of settings."""
+    """Yield the values of all secret fields in a tree of settings."""
     if isinstance(settings, SecretStr):
         yield settings.get_secret_value()
     elif isinstance(settings, BaseModel | Mapping):
@@ -46,13 +51,13 @@ def make_printable(line: str) -> str:
 
 
 def redact_lines(lines: Iterable[str], secrets: Iterable[str]) -> tuple[str, ...]:
-    """Printable lines in which the given secrets, and whatever looks like a credential, are masked."""
-    known = compile_secrets_pattern(secrets)
+    """Make lines printable, and mask the given secrets and whatever looks like a credential."""
+    secrets_pattern = compile_secrets_pattern(secrets)
 
     def redact(line: str) -> str:
         line = make_printable(line)
-        if known is not None:
-            line = known.sub(MASK, line)
+        if secrets_pattern is not None:
+            line = secrets_pattern.sub(MASK, line)
         for pattern in CREDENTIAL_PATTERNS:
             line = pattern.sub(rf"\1{MASK}", line)
         return line
@@ -61,5 +66,5 @@ def redact_lines(lines: Iterable[str], secrets: Iterable[str]) -> tuple[str, ...
 
 
 def redact_text(text: str, secrets: Iterable[str] = ()) -> str:
-    """As `redact_lines`, joined into one line. Shorten it only afterwards, since half a secret is not recognized."""
+    """Redact a text and join its lines. Shorten it only afterwards, since half a secret is not recognized."""
     return " ".join(redact_lines(text.expandtabs(1).splitlines(), secrets))

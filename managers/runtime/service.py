@@ -9,7 +9,7 @@ from typing import Any
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError
 
-STALLED_AFTER = 3  # intervals without a beat
+STALLED_AFTER = 3  # a service is stalled after this many intervals without a beat
 
 Beat = Callable[[], None]  # a service calls it to report progress
 
@@ -17,7 +17,7 @@ Beat = Callable[[], None]  # a service calls it to report progress
 class ServiceState(StrEnum):
     """The states of a service."""
 
-    WAITING = "waiting"  # for services that it depends on
+    WAITING = "waiting"  # the services that it depends on are not ready
     RUNNING = "running"
     BACKOFF = "backoff"  # ended, waits before its next start
     DONE = "done"  # returned, and ran only once
@@ -31,7 +31,7 @@ class ServiceState(StrEnum):
 class RestartBudget:
     """How often a service may be restarted before it is given up, and how long to wait before each restart."""
 
-    restarts_max: int = 5  # in window_s
+    restarts_max: int = 5  # the limit on restarts within `window_s`
     window_s: float = 300.0
     first_s: float = 0.5  # the wait doubles with each restart in the window
     delay_max_s: float = 60.0
@@ -39,11 +39,11 @@ class RestartBudget:
     cooldown_s: float = 600.0  # a service that was given up is tried again after this
 
     def recent_restarts(self, restarts: Sequence[float], now: float) -> list[float]:
-        """The times of restarts that are still within the window."""
+        """Return the times of restarts that are still within the window."""
         return [at for at in restarts if now - at < self.window_s]
 
     def delay_s(self, restarts: int, draw: float) -> float:
-        """The wait before a restart when `restarts` others are in the window; `draw` is a random number in [0, 1)."""
+        """Return the wait before a restart, after `restarts` recent ones. `draw` is a random number in [0, 1)."""
         return backoff_s(self.first_s, restarts, self.delay_max_s) * (1 - self.jitter * draw)
 
 
@@ -70,8 +70,8 @@ class ServiceStatus:
     critical: bool
     restarts: int  # since it was first started
     last_error: str | None
-    state_age_s: float  # in this state
-    progress_age_s: float | None  # since the last beat of this run; None: no beat yet
+    state_age_s: float  # how long it has been in this state
+    progress_age_s: float | None  # the time since the last beat of this run; None before the first
     stalled: bool  # running without a beat for STALLED_AFTER intervals
     waits_for: tuple[str, ...]
 
@@ -79,16 +79,17 @@ class ServiceStatus:
 def group_into_start_layers(services: Sequence[Service]) -> list[list[str]]:
     """Sort services into layers, in starting order: each layer depends only on earlier ones.
 
-    InvalidArgumentError for duplicate or unknown names and for cycles.
+    Raise InvalidArgumentError for duplicate or unknown names and for cycles.
     """
-    known = {service.name for service in services}
-    if len(known) < len(services):
+    names = {service.name for service in services}
+    if len(names) < len(services):
         raise InvalidArgumentError("two services have the same name")
     for service in services:
-        if missing := set(service.depends_on) - known:
+        if missing := set(service.depends_on) - names:
             raise InvalidArgumentError(
                 f"service {service.name} depends on {', '.join(sorted(missing))}, which is not a service of this node"
             )
+
     sorter = TopologicalSorter({service.name: service.depends_on for service in services})
     try:
         sorter.prepare()

@@ -19,7 +19,7 @@ from managers.runtime.every import every
 from managers.runtime.service import STALLED_AFTER, Service, ServiceState, ServiceStatus, group_into_start_layers
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 
-ERROR_CHARS_MAX = 500  # of an error's text in a status
+ERROR_CHARS_MAX = 500  # a status shows at most this much of an error's text
 READY = {ServiceState.RUNNING, ServiceState.DONE}
 DOWN = {ServiceState.STOPPED, ServiceState.ABANDONED}
 
@@ -39,7 +39,7 @@ class _ServiceRecord:
     service: Service
     state: ServiceState = ServiceState.STOPPED
     since: float = 0.0
-    began: float = 0.0
+    started_at: float = 0.0
     last_beat: float | None = None
     last_error: str | None = None
     restarts: int = 0
@@ -65,15 +65,15 @@ class Supervisor:
         on_change: StatusListener | None = None,
         on_escalation: StatusListener | None = None,
     ) -> None:
-        """InvalidArgumentError for duplicate names, unknown dependencies and dependency cycles."""
+        """Plan the starting order. Raise InvalidArgumentError for duplicate names, unknown dependencies and cycles."""
         self._layers = group_into_start_layers(services)
-        self._units = {service.name: _ServiceRecord(service) for service in services}
+        self._records = {service.name: _ServiceRecord(service) for service in services}
         self._rng = rng
         self._on_change = on_change
         self._on_escalation = on_escalation
         self._group = asyncio.TaskGroup()
         self._changed = asyncio.Event()  # replaced at every change, so that no waiter misses one
-        self._ending = asyncio.Event()
+        self._stop_requested = asyncio.Event()
         self._ended = asyncio.Event()
         self._fatal: ServiceStatus | None = None
         self._closer: asyncio.Task[None] | None = None
@@ -82,23 +82,24 @@ class Supervisor:
     async def __aenter__(self) -> Self:
         await self._group.__aenter__()
         self._closer = self._group.create_task(self._stop_all_on_request(), name="closer of the supervisor")
-        if watched := [unit.service.progress_s for unit in self._units.values() if unit.service.progress_s]:
-            checks = every(min(watched), self._check_stalls, timeout_s=min(watched))
+        intervals_s = [record.service.progress_s for record in self._records.values() if record.service.progress_s]
+        if intervals_s:
+            checks = every(min(intervals_s), self._check_stalls, timeout_s=min(intervals_s))
             self._stall_checker = self._group.create_task(checks, name="watch over progress")
         for layer in self._layers:
             for name in layer:
-                self._launch(self._units[name])
+                self._launch(self._records[name])
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._ending.set()
+        self._stop_requested.set()
         try:
             assert self._closer is not None
             await asyncio.wait({self._closer})  # bounded: each service has its stop_timeout_s
-        except asyncio.CancelledError as again:
-            error = again
+        except asyncio.CancelledError as cancellation:
+            error = cancellation
             raise
         finally:
             await exit_task_group(self._group, error)
@@ -107,10 +108,10 @@ class Supervisor:
 
     def request_stop(self) -> None:
         """Begin to stop everything; `ended` waits until that is done."""
-        self._ending.set()
+        self._stop_requested.set()
 
     async def ended(self) -> None:
-        """Wait until everything has stopped. ServiceFailedError when a critical service was given up."""
+        """Wait until everything has stopped. Raise ServiceFailedError if a critical service was given up."""
         await self._ended.wait()
         self._raise_fatal()
 
@@ -120,130 +121,134 @@ class Supervisor:
 
     def status(self) -> dict[str, ServiceStatus]:
         """The status of every service, in starting order."""
-        return {name: self._status(self._units[name]) for layer in self._layers for name in layer}
+        return {name: self._status(self._records[name]) for layer in self._layers for name in layer}
 
     async def stop(self, name: str) -> None:
         """Stop a service, after those that depend on it; all of them stay down until they are started."""
-        self._get_record(name)
+        self._get_record(name)  # raises for an unknown name
         await self._stop_services(self._with_dependents(name))
 
     def start(self, name: str) -> None:
         """Start a service that is down, done or failed, with a fresh budget; dependencies that are down start first."""
-        unit = self._get_record(name)
-        if self._ending.is_set():
+        record = self._get_record(name)
+        if self._stop_requested.is_set():
             raise PreconditionError(f"cannot start {name}: shutdown is in progress")
-        for dependency in unit.service.depends_on:
-            if self._units[dependency].state in DOWN:
+        for dependency in record.service.depends_on:
+            if self._records[dependency].state in DOWN:
                 self.start(dependency)
-        if unit.restart_task is None or unit.restart_task.done():
-            if unit.task is not None and not unit.task.done():
+        if record.restart_task is None or record.restart_task.done():
+            if record.task is not None and not record.task.done():
                 raise PreconditionError(f"{name} is still running although it was stopped; restart the node")
-            self._launch(unit)
-        elif unit.state is ServiceState.FAILED:
-            unit.retry.set()
+            self._launch(record)
+        elif record.state is ServiceState.FAILED:
+            record.retry.set()
 
-    def _launch(self, unit: _ServiceRecord) -> None:
-        unit.restarted_at.clear()
-        self._set_state(unit, ServiceState.WAITING)
-        unit.restart_task = self._group.create_task(
-            self._run_with_restarts(unit), name=f"keeper of {unit.service.name}"
+    def _launch(self, record: _ServiceRecord) -> None:
+        record.restarted_at.clear()
+        self._set_state(record, ServiceState.WAITING)
+        record.restart_task = self._group.create_task(
+            self._run_with_restarts(record), name=f"keeper of {record.service.name}"
         )
 
-    async def _run_with_restarts(self, unit: _ServiceRecord) -> None:
+    async def _run_with_restarts(self, record: _ServiceRecord) -> None:
         """Run one service until it is stopped, done or given up: wait for its dependencies, run it, pause, repeat."""
         try:
             while True:
-                await self._await_dependencies(unit)
-                failed = await self._run_attempt(unit)
-                if not failed and unit.service.once:
-                    self._set_state(unit, ServiceState.DONE)
+                await self._await_dependencies(record)
+                failed = await self._run_attempt(record)
+                if not failed and record.service.once:
+                    self._set_state(record, ServiceState.DONE)
                     return
-                if not await self._wait_before_restart(unit):
+                if not await self._wait_before_restart(record):
                     return
-                unit.restarts += 1
+                record.restarts += 1
         except asyncio.CancelledError:
-            if unit.state is not ServiceState.ABANDONED:
-                self._set_state(unit, ServiceState.STOPPED)
+            if record.state is not ServiceState.ABANDONED:
+                self._set_state(record, ServiceState.STOPPED)
             raise
 
-    async def _await_dependencies(self, unit: _ServiceRecord) -> None:
-        while self._unready_dependencies(unit):
-            if unit.state is not ServiceState.WAITING:
-                self._set_state(unit, ServiceState.WAITING)
+    async def _await_dependencies(self, record: _ServiceRecord) -> None:
+        while self._unready_dependencies(record):
+            if record.state is not ServiceState.WAITING:
+                self._set_state(record, ServiceState.WAITING)
             await self._changed.wait()
 
-    async def _run_attempt(self, unit: _ServiceRecord) -> bool:
+    async def _run_attempt(self, record: _ServiceRecord) -> bool:
         """Run a service once, from start to end; return whether it failed."""
-        unit.last_beat, unit.began = None, self._now()
-        unit.task = task = asyncio.create_task(self._run_service(unit), name=unit.service.name)
-        self._set_state(unit, ServiceState.RUNNING)
+        record.last_beat = None
+        record.started_at = self._now()
+        task = asyncio.create_task(self._run_service(record), name=record.service.name)
+        record.task = task
+        self._set_state(record, ServiceState.RUNNING)
         try:
             await asyncio.wait({task})
         except asyncio.CancelledError:
-            self._set_state(unit, ServiceState.STOPPING)
-            await self._cancel_attempt(unit, task)
+            self._set_state(record, ServiceState.STOPPING)
+            await self._cancel_attempt(record, task)
             raise
-        return _record_run_result(unit, task)
+        return _record_run_result(record, task)
 
-    async def _run_service(self, unit: _ServiceRecord) -> None:
-        """Run the service; a separate coroutine, so that an error in calling `run` also counts as a failed run."""
-        await unit.service.run(lambda: self.beat(unit.service.name))
+    async def _run_service(self, record: _ServiceRecord) -> None:
+        """Call `run` inside the task, so that an error in the call itself also counts as a failed run."""
+        await record.service.run(lambda: self.beat(record.service.name))
 
-    async def _cancel_attempt(self, unit: _ServiceRecord, task: asyncio.Task[None]) -> None:
+    async def _cancel_attempt(self, record: _ServiceRecord, task: asyncio.Task[None]) -> None:
         """Cancel a run and wait for its end; if it still runs after `stop_timeout_s`, it is abandoned."""
         task.cancel()
-        await asyncio.wait({task}, timeout=unit.service.stop_timeout_s)
+        await asyncio.wait({task}, timeout=record.service.stop_timeout_s)
         if task.done():
-            _record_run_result(unit, task)
+            _record_run_result(record, task)
         else:
-            unit.last_error = f"was still running {unit.service.stop_timeout_s:g} s after it was cancelled"
-            self._set_state(unit, ServiceState.ABANDONED)
-            self._escalate_failure(unit)
+            record.last_error = f"was still running {record.service.stop_timeout_s:g} s after it was cancelled"
+            self._set_state(record, ServiceState.ABANDONED)
+            self._escalate_failure(record)
 
-    async def _wait_before_restart(self, unit: _ServiceRecord) -> bool:
-        """Wait before the next attempt; False when there will be none."""
-        budget = unit.service.budget
+    async def _wait_before_restart(self, record: _ServiceRecord) -> bool:
+        """Wait before the next attempt. Return False if there will be none."""
+        budget = record.service.budget
         now = self._now()
-        unit.restarted_at = budget.recent_restarts(unit.restarted_at, now)
-        restarts = len(unit.restarted_at)
-        if not unit.service.once and restarts < budget.restarts_max:
-            unit.restarted_at.append(now)
-            self._set_state(unit, ServiceState.BACKOFF)
+        record.restarted_at = budget.recent_restarts(record.restarted_at, now)
+        restarts = len(record.restarted_at)
+        if not record.service.once and restarts < budget.restarts_max:
+            record.restarted_at.append(now)
+            self._set_state(record, ServiceState.BACKOFF)
             await asyncio.sleep(budget.delay_s(restarts, float(self._rng.random())))
             return True
-        unit.retry.clear()
-        self._set_state(unit, ServiceState.FAILED)
-        self._escalate_failure(unit)
-        if unit.service.once:
+
+        # No restart is left. A recurring service is tried again after the cooldown, or when someone starts it.
+        record.retry.clear()
+        self._set_state(record, ServiceState.FAILED)
+        self._escalate_failure(record)
+        if record.service.once:
             return False
         with suppress(TimeoutError):
             async with asyncio.timeout(budget.cooldown_s):
-                await unit.retry.wait()
-        unit.restarted_at.clear()
+                await record.retry.wait()
+        record.restarted_at.clear()
         return True
 
-    def _escalate_failure(self, unit: _ServiceRecord) -> None:
+    def _escalate_failure(self, record: _ServiceRecord) -> None:
         """Report a service that is given up, and stop everything if it is critical."""
-        status = self._status(unit)
+        status = self._status(record)
         logger.error(
             "service %s failed too often and was stopped (%s): %s", status.name, status.state, status.last_error
         )
-        if status.critical and not self._ending.is_set():
+        if status.critical and not self._stop_requested.is_set():
             self._fatal = status
-            self._ending.set()
+            self._stop_requested.set()
         self._call_observer(self._on_escalation, status)
 
     async def _stop_all_on_request(self) -> None:
-        await self._ending.wait()
+        await self._stop_requested.wait()
         if self._stall_checker is not None:
             self._stall_checker.cancel()
-        await self._stop_services(set(self._units))
+        await self._stop_services(set(self._records))
         self._ended.set()
 
     async def _stop_services(self, names: set[str]) -> None:
         """Stop these services, dependents before their dependencies."""
         for layer in reversed(self._layers):
-            tasks = [self._units[name].restart_task for name in layer if name in names]
+            tasks = [self._records[name].restart_task for name in layer if name in names]
             alive = [task for task in tasks if task is not None and not task.done()]
             for task in alive:
                 task.cancel()
@@ -252,18 +257,20 @@ class Supervisor:
 
     async def _check_stalls(self) -> None:
         """Report services that have stalled or recovered since the last check."""
-        for unit in self._units.values():
-            status = self._status(unit)
-            if status.stalled is not unit.stalled:
-                unit.stalled = status.stalled
+        for record in self._records.values():
+            status = self._status(record)
+            if status.stalled is not record.stalled:
+                record.stalled = status.stalled
                 logger.warning("service %s %s", status.name, "is stalled" if status.stalled else "is running again")
                 self._call_observer(self._on_change, status)
 
-    def _set_state(self, unit: _ServiceRecord, state: ServiceState) -> None:
-        unit.state, unit.since, unit.stalled = state, self._now(), False
+    def _set_state(self, record: _ServiceRecord, state: ServiceState) -> None:
+        record.state = state
+        record.since = self._now()
+        record.stalled = False
         self._changed.set()
         self._changed = asyncio.Event()
-        self._call_observer(self._on_change, self._status(unit))
+        self._call_observer(self._on_change, self._status(record))
 
     def _call_observer(self, observer: StatusListener | None, status: ServiceStatus) -> None:
         if observer is None:
@@ -273,36 +280,36 @@ class Supervisor:
         except Exception:  # a failing observer must not stop the Supervisor
             logger.exception("a supervisor observer failed while handling %s", status.name)
 
-    def _status(self, unit: _ServiceRecord) -> ServiceStatus:
+    def _status(self, record: _ServiceRecord) -> ServiceStatus:
         now = self._now()
-        every_s = unit.service.progress_s
-        quiet_s = now - (unit.began if unit.last_beat is None else unit.last_beat)
+        every_s = record.service.progress_s
+        quiet_s = now - (record.started_at if record.last_beat is None else record.last_beat)
         return ServiceStatus(
-            name=unit.service.name,
-            state=unit.state,
-            critical=unit.service.critical,
-            restarts=unit.restarts,
-            last_error=unit.last_error,
-            state_age_s=now - unit.since,
-            progress_age_s=None if unit.last_beat is None else now - unit.last_beat,
-            stalled=unit.state is ServiceState.RUNNING and every_s is not None and quiet_s > STALLED_AFTER * every_s,
-            waits_for=self._unready_dependencies(unit) if unit.state is ServiceState.WAITING else (),
+            name=record.service.name,
+            state=record.state,
+            critical=record.service.critical,
+            restarts=record.restarts,
+            last_error=record.last_error,
+            state_age_s=now - record.since,
+            progress_age_s=None if record.last_beat is None else now - record.last_beat,
+            stalled=record.state is ServiceState.RUNNING and every_s is not None and quiet_s > STALLED_AFTER * every_s,
+            waits_for=self._unready_dependencies(record) if record.state is ServiceState.WAITING else (),
         )
 
-    def _unready_dependencies(self, unit: _ServiceRecord) -> tuple[str, ...]:
-        return tuple(name for name in unit.service.depends_on if self._units[name].state not in READY)
+    def _unready_dependencies(self, record: _ServiceRecord) -> tuple[str, ...]:
+        return tuple(name for name in record.service.depends_on if self._records[name].state not in READY)
 
     def _with_dependents(self, name: str) -> set[str]:
-        """A service and all services that depend on it, directly or indirectly."""
+        """Return a service and all services that depend on it, directly or indirectly."""
         names = {name}
         for layer in self._layers:  # dependents are in later layers than their dependencies
-            names |= {other for other in layer if names & set(self._units[other].service.depends_on)}
+            names |= {other for other in layer if names & set(self._records[other].service.depends_on)}
         return names
 
     def _get_record(self, name: str) -> _ServiceRecord:
-        if name not in self._units:
-            raise InvalidArgumentError(f"unknown service {name!r}; choose one of {', '.join(self._units)}")
-        return self._units[name]
+        if name not in self._records:
+            raise InvalidArgumentError(f"unknown service {name!r}; choose one of {', '.join(self._records)}")
+        return self._records[name]
 
     def _raise_fatal(self) -> None:
         if self._fatal is not None:
@@ -313,14 +320,14 @@ class Supervisor:
         return asyncio.get_running_loop().time()
 
 
-def _record_run_result(unit: _ServiceRecord, task: asyncio.Task[None]) -> bool:
+def _record_run_result(record: _ServiceRecord, task: asyncio.Task[None]) -> bool:
     """Return whether an ended run failed; its error is kept for the status and logged once."""
     if task.cancelled():
-        if unit.state is ServiceState.RUNNING:
-            unit.last_error = "cancelled itself"
+        if record.state is ServiceState.RUNNING:
+            record.last_error = "cancelled itself"
         return True
     error = task.exception()
     if error is not None:
-        unit.last_error = f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX]
-        logger.error("service %s failed", unit.service.name, exc_info=error)
+        record.last_error = f"{type(error).__name__}: {error}"[:ERROR_CHARS_MAX]
+        logger.error("service %s failed", record.service.name, exc_info=error)
     return error is not None

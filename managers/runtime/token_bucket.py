@@ -2,19 +2,21 @@
 
 
 class TokenBucket:
-    """It starts full, and may go into debt, because some costs are only known afterwards."""
+    """A bucket that starts full and may go into debt, because some costs are only known afterwards."""
 
     def __init__(self, per_s: float, burst: float) -> None:
         self.per_s = per_s
-        self._burst = self._tokens = burst
-        self._at = 0.0
+        self._burst = burst
+        self._tokens = burst
+        self._refilled_at = 0.0
 
     def fill_fraction(self, now: float) -> float:
-        """How full it is, from 0 to 1."""
+        """Return how full the bucket is, from 0 to 1."""
         self.spend(0.0, now)
         return max(0.0, self._tokens / self._burst)
 
     def spend(self, tokens: float, now: float) -> None:
         """Take tokens, whether or not there are enough."""
-        self._tokens = min(self._burst, self._tokens + self.per_s * max(0.0, now - self._at)) - tokens
-        self._at = now
+        refill = self.per_s * max(0.0, now - self._refilled_at)
+        self._tokens = min(self._burst, self._tokens + refill) - tokens
+        self._refilled_at = now

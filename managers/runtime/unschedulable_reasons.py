@@ -14,7 +14,7 @@ DISK_PRESSURE = "DiskPressure"
 MEMORY_PRESSURE = "MemoryPressure"
 SILENT = "Silent"
 INSUFFICIENT_MEMORY = "InsufficientMemory"
-INTENDED = frozenset({PAUSED, PREEMPTED})  # by the owner of the machine
+INTENDED = frozenset({PAUSED, PREEMPTED})  # the owner of the machine wants these, so they are not faults
 
 PREFIXES = {
     PAUSED: "paused for its owner",
@@ -28,11 +28,11 @@ PREFIXES = {
 
 
 def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", value: float | None = None) -> Condition:
-    """Why a node gets no jobs; the message is the reason's fixed prefix, followed by `suffix`."""
+    """Build the condition of a node that gets no jobs. Its message is the reason's fixed prefix and then `suffix`."""
     message = PREFIXES.get(reason, "") + suffix
     return Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=message, remedy=remedy, value=value)
 
 
 def infer_reason_code(reason: str, message: str) -> str:
-    """The reason that a node sent or, for an earlier release, the one in its message; "" if there is none."""
+    """Return the reason that a node sent or, for an earlier release, the one that its message begins with, or ""."""
     return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")

@@ -29,7 +29,7 @@ def build_condition_gauge(conditions: Iterable[Condition]) -> GaugeMetricFamily:
 
 
 def collect_duty_metrics(duties: Sequence[DutyStatus]) -> Iterator[GaugeMetricFamily]:
-    """A sample per duty and gauge; a duty that has not succeeded yet has no timestamp."""
+    """Yield the gauges of the duties. A duty that has not succeeded yet has no timestamp."""
     for name, field, description in DUTY_GAUGES:
         family = GaugeMetricFamily(f"ringrift_duty_{name}", description, labels=("duty", "game"))
         for duty in duties:

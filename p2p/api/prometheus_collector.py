@@ -27,9 +27,9 @@ from p2p.api.request_metrics import NO_REQUESTS, RequestCounts
 from ringrift_core.config.schema import BOARD_TYPES
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
-RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # of training runs
+RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # the ways in which a training run can end
 ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
-DIGEST_CHARS = 16  # of a net, in labels
+DIGEST_CHARS = 16  # labels show this many characters of a net's digest
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
 PROBLEM_KINDS = (  # the kinds of advice that the `troubles` metric counts
@@ -51,7 +51,7 @@ class NodeMetricsCollector:
         self._baselines = baselines
 
     def collect(self) -> Iterator[Metric]:
-        """Every metric with its samples."""
+        """Yield every metric with its samples."""
         yield from self._collect_lifetime_counters()
         yield from self._collect_game_metrics()
         yield from self._collect_model_metrics()
@@ -72,18 +72,22 @@ class NodeMetricsCollector:
         for host, games in hosts.items():
             synced.add_metric([host], games)
         yield synced
+
         runs = empty_counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
-        for game, end in product(GAMES, RUN_OUTCOMES):
-            runs.add_metric([game, end], self._read_game_tally(game, f"training.{end}"))
+        for game, outcome in product(GAMES, RUN_OUTCOMES):
+            runs.add_metric([game, outcome], self._read_game_tally(game, f"training.{outcome}"))
         yield runs
+
         promotions = empty_counter("promotion", "Promotions of nets to champion.", ("config",))
         for game in GAMES:
             promotions.add_metric([game], self._count_promotions(game))
         yield promotions
+
         rollbacks = empty_counter("model_rollbacks", "Rollbacks of the production net.", ("model_id", "trigger"))
         for game, trigger in product(GAMES, ROLLBACK_TRIGGERS):
             rollbacks.add_metric([game, trigger], self._read_game_tally(game, f"rollback.{trigger}"))
         yield rollbacks
+
         decisions = empty_counter("promotion_decisions", "Decisions about candidates.", ("outcome",))
         decisions.add_metric(["promoted"], sum(self._count_promotions(game) for game in GAMES))
         decisions.add_metric(["rejected"], sum(self._read_game_tally(game, "verdict.failed") for game in GAMES))
@@ -96,32 +100,36 @@ class NodeMetricsCollector:
         yield labeled_gauge("data_freshness_hours", "Age of the newest games.", "config", ages)
         rates = field_by_game(games, "games_per_h")
         yield labeled_gauge("selfplay_games_per_hour", "Recent games per hour.", "config", rates)
-        losses = ((it.game, it.losses.get("total")) for it in games)
+        losses = ((row.game, row.losses.get("total")) for row in games)
         yield labeled_gauge("training_loss", "Total validation loss of the latest candidate.", "config", losses)
 
     def _collect_model_metrics(self) -> Iterator[Metric]:
         meaning = "Current Elo of each net and player."
         ratings = GaugeMetricFamily("ringrift_elo_rating", meaning, labels=("model", "config"))
-        best = []
+        best_elos = []
         for game, learner in self._state.learners.items():
-            known = {sha256: learner.rating(sha256) for sha256 in sorted(rated_digests(learner))}
-            for sha256, rating in known.items():
+            ratings_by_digest = {sha256: learner.rating(sha256) for sha256 in sorted(rated_digests(learner))}
+            for sha256, rating in ratings_by_digest.items():
                 if rating is not None:
                     ratings.add_metric([sha256[:DIGEST_CHARS], game], rating.elo)
-            best.append((game, max((it.elo for it in known.values() if it is not None), default=None)))
+            best_elos.append(
+                (game, max((rating.elo for rating in ratings_by_digest.values() if rating is not None), default=None))
+            )
         yield ratings
-        yield labeled_gauge("best_elo", "Highest current Elo of any net or player.", "config", best)
-        champions = [(it.game, it.champion) for it in self._status.games if it.champion is not None]
+        yield labeled_gauge("best_elo", "Highest current Elo of any net or player.", "config", best_elos)
+
+        champions = [(row.game, row.champion) for row in self._status.games if row.champion is not None]
         shares = ((game, champion.vs_bundled.share) for game, champion in champions if champion.vs_bundled is not None)
         meaning = "Share of games that the champion wins against the bundled net."
         yield labeled_gauge("production_model_bundled_win_ratio", meaning, "model_id", shares)
-        now = ((game, champion.elo) for game, champion in champions)
-        yield labeled_gauge("production_model_elo", "Current Elo of the champion.", "model_id", now)
+        current_elos = ((game, champion.elo) for game, champion in champions)
+        yield labeled_gauge("production_model_elo", "Current Elo of the champion.", "model_id", current_elos)
         margins = ((game, champion.elo_margin) for game, champion in champions)
         yield labeled_gauge("production_model_elo_margin", "95 % margin of the champion's Elo.", "model_id", margins)
-        then = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
+        baseline_elos = ((game, self._baselines.get(game, champion.elo_at_start)) for game, champion in champions)
         meaning = "Elo of the champion when it was promoted."
-        yield labeled_gauge("production_model_baseline_elo", meaning, "model_id", then)
+        yield labeled_gauge("production_model_baseline_elo", meaning, "model_id", baseline_elos)
+
         meaning = "Unix time at which the champion was promoted."
         labels = ("model_id", "version", "how")
         since = GaugeMetricFamily("ringrift_production_model_since_seconds", meaning, labels=labels)
@@ -133,11 +141,12 @@ class NodeMetricsCollector:
 
     def _collect_job_metrics(self) -> Iterator[Metric]:
         jobs = self._state.jobs.active.values()
-        found = Counter((job.kind, job.status) for job in jobs)
+        job_counts = Counter((job.kind, job.status) for job in jobs)
         by_stage = GaugeMetricFamily("ringrift_jobs", "Jobs that have not finished.", labels=("kind", "stage"))
         for kind, (status, stage) in product(JOB_KINDS, JOB_STAGES.items()):
-            by_stage.add_metric([kind, stage], found[kind, status])
+            by_stage.add_metric([kind, stage], job_counts[kind, status])
         yield by_stage
+
         running = [job.kind for job in jobs if job.status is JobStatus.RUNNING]
         yield scalar_gauge("selfplay_jobs_running", "Selfplay jobs that are running.", running.count("selfplay"))
         yield scalar_gauge("training_jobs_running", "Training jobs that are running.", running.count("training"))
@@ -146,13 +155,13 @@ class NodeMetricsCollector:
 
     def _collect_member_metrics(self) -> Iterator[Metric]:
         status = self._status
-        idle = unschedulable_nodes(self._status)
+        idle_nodes = unschedulable_nodes(status)
         members = self._state.members.values()
         alive = {status.node_id, *status.alive_peers}
-        silent = ((it.node, it.node not in alive and not it.draining) for it in members)
-        yield labeled_gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent)
-        is_idle = ((it.node, it.node in idle) for it in members)
-        yield labeled_gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", is_idle)
+        silent_flags = ((member.node, member.node not in alive and not member.draining) for member in members)
+        yield labeled_gauge("node_silent", "Whether a node has unexpectedly stopped responding.", "host", silent_flags)
+        idle_flags = ((member.node, member.node in idle_nodes) for member in members)
+        yield labeled_gauge("node_idle", "Whether a node is idle when it should be getting jobs.", "host", idle_flags)
         rows_by_kind = count_advice_kinds(status)
         counts = ((kind, rows_by_kind[kind]) for kind in PROBLEM_KINDS)
         yield labeled_gauge("troubles", "Current problems, as listed by `/advice`.", "kind", counts)
@@ -171,15 +180,17 @@ class NodeMetricsCollector:
 
     def _collect_local_metrics(self) -> Iterator[Metric]:
         status = self._status
-        host = self._status.node_id
+        host = status.node_id
         info = GaugeMetricFamily("ringrift_node_info", "Name and version of this node.", labels=("host", "version"))
         info.add_metric([host, status.versions.ringrift], 1)
         yield info
+
         meaning = "Whether a service of this node is working."
         services = GaugeMetricFamily("ringrift_service_up", meaning, labels=("host", "service"))
         for name, row in status.daemons.items():
             services.add_metric([host, name], row.state in HEALTHY_STATES and not row.stalled)
         yield services
+
         meaning = "Whether the champion file installed on this node differs from the cluster's champion."
         wrong = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
         file_problems = own_conditions(status, ConditionType.CHAMPION_NOT_INSTALLED)
@@ -187,8 +198,9 @@ class NodeMetricsCollector:
         for game in sorted({row.game for row in status.games} | wrong_games):
             wrong.add_metric([host, game], game in wrong_games)
         yield wrong
-        free = [(host, status.self.disk_free_bytes)]
-        yield labeled_gauge("disk_free_bytes", "Free space on the node's disk.", "host", free)
+
+        free_bytes = [(host, status.self.disk_free_bytes)]
+        yield labeled_gauge("disk_free_bytes", "Free space on the node's disk.", "host", free_bytes)
         yield labeled_gauge("disk_bytes", "Size of the node's disk.", "host", [(host, status.self.disk_bytes)])
         yield scalar_gauge("uptime_seconds", "Seconds since the node was started.", self._status.uptime_s)
 
@@ -197,10 +209,12 @@ class NodeMetricsCollector:
         for labels, count in self._counts.requests.items():
             requests.add_metric(labels, count)
         yield requests
+
         refusals = empty_counter("http_refusals", "Requests and connections that were refused.", ("code",))
         for code, count in self._counts.refusals.items():
             refusals.add_metric([code], count)
         yield refusals
+
         relayed = empty_counter("relayed_bytes", "Bytes that this node relayed between other nodes.", ())
         relayed.add_metric([], self._counts.relayed_bytes)
         yield relayed
@@ -221,19 +235,19 @@ def render_metrics(
     counts: RequestCounts = NO_REQUESTS,
     baselines: Mapping[str, float] | None = None,
 ) -> bytes:
-    """The response to a scrape, in Prometheus' text format; `baselines`: the Elo that users have set, by game."""
+    """Render all metrics in Prometheus' text format. `baselines` has the baseline Elo that users have set, by game."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(NodeMetricsCollector(status, state, counts, baselines or {}))
     return generate_latest(registry)
 
 
 def empty_counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
-    """A counter without samples; `_total` is added to its name."""
+    """Create a counter without samples. Prometheus adds `_total` to its name."""
     return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
 
 
 def labeled_gauge(name: str, meaning: str, label: str, values: Iterable[tuple[str, float | None]]) -> GaugeMetricFamily:
-    """A gauge with one label; unknown values (None) are left out."""
+    """Create a gauge with one label. Values that are None are left out."""
     family = GaugeMetricFamily(f"ringrift_{name}", meaning, labels=(label,))
     for subject, value in values:
         if value is not None:
@@ -242,11 +256,11 @@ def labeled_gauge(name: str, meaning: str, label: str, values: Iterable[tuple[st
 
 
 def scalar_gauge(name: str, meaning: str, value: float) -> GaugeMetricFamily:
-    """A gauge with one value."""
+    """Create a gauge with one value."""
     return GaugeMetricFamily(f"ringrift_{name}", meaning, value=value)
 
 
 def field_by_game(games: Iterable[GameStatus], field: str) -> Iterator[tuple[str, float | None]]:
-    """The value of one field for every configuration."""
+    """Yield each game's name with the value of one field of its status."""
     for game in games:
         yield game.game, getattr(game, field)

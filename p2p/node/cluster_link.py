@@ -36,8 +36,8 @@ from p2p.transport.tls.key_pins import KeyPin
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
 BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once
 CONTROL_RESET_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
-PROVE_S = 10.0  # for a busy node to prove that it is at an address
-ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
+PROVE_S = 10.0  # a busy node gets this long to prove that it is at an address
+ADDRESSES_MAX = 4  # at most this many learned addresses are kept per node
 RNG = secrets.SystemRandom()
 ClusterEngine = ConsensusEngine[ClusterState, CommandResult]
 
@@ -56,16 +56,22 @@ class ClusterLink:
         cluster_id: str = "",
         contacts: Iterable[NodeContact] = (),
     ) -> None:
-        """`create_engine` makes the first consensus. `cluster_id` and `contacts` are known before there is a state."""
+        """Build the clients for peer calls, and then the first consensus with `create_engine`.
+
+        `cluster_id` and `contacts` are what the node knows before it has a state.
+        """
         self.basics = basics
-        self._node = node = basics.settings.node
+        node = basics.settings.node
+        self._node = node
         self.cluster_id = cluster_id
-        self._learned: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
+        self._learned_addresses: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
         self.learn_addresses(contacts)
         self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
         self.finder = MovedVoterFinder(node.peers, KeyProofClient(basics.tls), self)
+
+        # How calls are signed, and how they reach a peer: at a verified address, or through a relay.
         caller = CallerIdentity(
             node.node_id,
             lambda: self.state.cluster_id or cluster_id,
@@ -73,21 +79,29 @@ class ClusterLink:
             epoch=lambda: self.state.epoch,
             wall=wall_clock,
         )
-        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_RESET_S)
-        trust = basics.tls.relayed if isinstance(basics.tls, RelayAwareClientContext) else None
-        pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
+        relay_tls = basics.tls.relayed if isinstance(basics.tls, RelayAwareClientContext) else None
+        limiter = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_pin_by_key)
         prove = partial(is_member_at_address, proof_calls)
         proofs = AddressVerifier(prove, self, time.monotonic, RNG, node.peers)
-        self.relays = RelayClient(caller, self.addresses_of, self, trust, pace, proofs.verify_address)
+        self.relays = RelayClient(caller, self.addresses_of, self, relay_tls, limiter, proofs.verify_address)
+
+        # Control calls and file transfers have separate clients and circuit breakers.
         create_calls = partial(
-            SignedClient, caller, self.addresses_of,
-            tls=basics.tls, dialler=self.relays, verify_address=proofs.verify_address, find_pin=self.find_tls_pin,
+            SignedClient,
+            caller,
+            self.addresses_of,
+            tls=basics.tls,
+            dialler=self.relays,
+            verify_address=proofs.verify_address,
+            find_pin=self.find_tls_pin,
             find_proof_failure=proof_calls.last_proof_failure,
-        )  # fmt: skip
+        )
+        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_RESET_S)
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=BREAKER_RESET_S)
         self.file_calls = create_calls(file_breaker, lane=Lane.FILE)
+
         self.consensus: ConsensusSwitch[ClusterState, CommandResult] = ConsensusSwitch(create_engine(self))
         self.consensus.on_applied(self._reset_breakers_on_join)
 
@@ -123,7 +137,10 @@ class ClusterLink:
     # ---- TLS ----
 
     def find_tls_pin(self, node: str) -> KeyPin | None:
-        """The pin for calls to a node: for guests, and for all nodes if this one has joined with pins."""
+        """Return the key that TLS must verify in calls to a node, or None if the calls are not pinned.
+
+        Guests are pinned, and so are all nodes if this one has joined with pins.
+        """
         if self.basics.tls is None or (self.basics.pins is None and not self.state.is_guest(node)):
             return None
         member = self.state.find_node(node)
@@ -131,7 +148,7 @@ class ClusterLink:
         return KeyPin(public_key) if public_key else None
 
     def find_pin_by_key(self, public_key: str) -> KeyPin | None:
-        """The same for the member with a public key."""
+        """Return the TLS pin of the member or invited node that has this public key, if its calls are pinned."""
         members = (self.state.members | self.state.invitations).values()
         return next((self.find_tls_pin(member.node) for member in members if member.public_key == public_key), None)
 
@@ -139,36 +156,42 @@ class ClusterLink:
 
     def learn_addresses(self, contacts: Iterable[NodeContact]) -> None:
         """Remember addresses that other nodes have sent: those in this node's state may be outdated."""
-        for it in contacts:
-            known = (it.address, *self._learned.get(it.node, ()))
-            self._learned[it.node] = tuple(dict.fromkeys(known))[:ADDRESSES_MAX]
-        while len(self._learned) > CONTACTS_MAX:
-            self._learned.pop(next(iter(self._learned)))
+        for contact in contacts:
+            addresses = (contact.address, *self._learned_addresses.get(contact.node, ()))
+            self._learned_addresses[contact.node] = tuple(dict.fromkeys(addresses))[:ADDRESSES_MAX]
+        while len(self._learned_addresses) > CONTACTS_MAX:
+            self._learned_addresses.pop(next(iter(self._learned_addresses)))
 
     def addresses_of(self, node: str) -> tuple[str, ...]:
-        """The addresses of a node: where it was found, what it gossips, its record, what others have sent."""
-        found = self.finder.new_addresses.get(node)
-        member = self.state.members.get(node)
-        recorded = () if member is None else member.addresses
-        known = (*([] if found is None else [found]), *self._gossiped_addresses(node))
-        return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
+        """Return the addresses of a node, best first: newly found, gossiped, in its record, and sent by others."""
+        addresses = []
+        if (new_address := self.finder.new_addresses.get(node)) is not None:
+            addresses.append(new_address)
+        addresses += self._gossiped_addresses(node)
+        if (member := self.state.members.get(node)) is not None:
+            addresses += member.addresses
+        addresses += self._learned_addresses.get(node, ())
+        return tuple(dict.fromkeys(addresses))
 
     def changed_addresses(self) -> Mapping[str, str]:
-        """The new addresses of nodes that have moved since their member records were written."""
-        heard = ((it, self._gossiped_addresses(it.node)) for it in self.state.members.values())
-        moved = {it.node: new[0] for it, new in heard if new and new[0] not in it.addresses}
-        return {**moved, **self.finder.new_addresses}
+        """Return the new addresses of nodes that have moved since their member records were written."""
+        new_addresses = {}
+        for member in self.state.members.values():
+            gossiped = self._gossiped_addresses(member.node)
+            if gossiped and gossiped[0] not in member.addresses:
+                new_addresses[member.node] = gossiped[0]
+        return {**new_addresses, **self.finder.new_addresses}
 
     def addresses_for_key(self, public_key: str) -> tuple[str, ...]:
-        """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""
-        members = (it for it in self.state.members.values() if it.public_key == public_key)
-        return (*self._node.peers, *(address for it in members for address in it.addresses))
+        """Return the addresses that may be tried for a key: the configured peers, and those of the key's member."""
+        members = (member for member in self.state.members.values() if member.public_key == public_key)
+        return (*self._node.peers, *(address for member in members for address in member.addresses))
 
     def _gossiped_addresses(self, node: str) -> tuple[str, ...]:
         return () if self._gossip is None else self._gossip.get_addresses(node)
 
     def _reset_breakers_on_join(self, _before: ClusterState, _after: ClusterState, result: CommandResult) -> None:
-        """Call a node that joins again at once, whatever failed before: jobs may wait for files that only it has."""
+        """Forget the failures of a node that has joined again, because jobs may be waiting for its files."""
         for transition in result.transitions:
             if transition.what is TransitionKind.MEMBER_JOINED and transition.node is not None:
                 self.calls.reset_breaker(transition.node)
@@ -197,7 +220,8 @@ class ClusterLink:
 
     def create_non_voter(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
         """Create a non-voter, which copies the state from the voters in `state` or nodes with learned addresses."""
-        contacts = (*(() if state is None else state.voters), *self._learned)
+        voters = () if state is None else state.voters
+        contacts = (*voters, *self._learned_addresses)
         copy = None if self.basics.is_guest else self.basics.folder.state_copy
         schema = self.basics.last_schema if state is None else state.schema_version
         return NonVoterConsensus(
@@ -220,5 +244,5 @@ class ClusterLink:
 
 
 def wall_clock() -> float:
-    """Unix seconds by this machine's clock, which other nodes compare with theirs in signed calls."""
+    """Return this machine's time in unix seconds, which other nodes compare with theirs in signed calls."""
     return datetime.now(UTC).timestamp()

@@ -59,14 +59,14 @@ class NodeStartupContext:
 async def open_stopped_node_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
     """Open the replicated state in the folder of a single-node cluster that is not running.
 
-    StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
+    Raise StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
     """
     folder = NodeFolder(settings.node.data_dir.absolute())
     make_writable_folder(folder.root)
     async with lock_data_folder(folder):
         async with StateManager(folder.node_state, SteadyClock()) as state_manager:
-            known = await state_manager.load_state()
-        if await asyncio.to_thread(detect_consensus_mode, folder, known) is not ConsensusMode.ALONE:
+            facts = await state_manager.load_state()
+        if await asyncio.to_thread(detect_consensus_mode, folder, facts) is not ConsensusMode.ALONE:
             raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
         log = DurableLog(DiskFolder(folder.log))
         async with LocalConsensus(StateMachine(), log, log_compaction_settings(settings)) as consensus:
@@ -75,9 +75,9 @@ async def open_stopped_node_state(settings: Settings) -> AsyncIterator[LocalCons
 
 @asynccontextmanager
 async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
-    """Lock a data folder against other processes until the block ends; FolderInUseError if another one holds the lock.
+    """Lock a data folder against other processes until the block ends.
 
-    StorageError if the folder has files of a newer format.
+    Raise FolderInUseError if another process holds the lock, and StorageError if files have a newer format.
     """
     files = DiskFolder(folder.lock_folder)
     await asyncio.to_thread(files.lock)
@@ -89,7 +89,7 @@ async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
 
 
 async def raise_when_folder_lost(folder: NodeFolder) -> None:
-    """Raise StorageError once the folder of a running node is gone: else new files would go to an empty one."""
+    """Raise StorageError once the folder of a running node is gone, so that no new files go to an empty one."""
 
     def is_gone() -> bool:
         with suppress(OSError):  # a disk that fails is reported by those who write to it
@@ -101,10 +101,10 @@ async def raise_when_folder_lost(folder: NodeFolder) -> None:
     raise StorageError(f"{folder.root} was renamed, moved or removed; start the node again with its new --data-dir")
 
 
-def detect_consensus_mode(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
+def detect_consensus_mode(folder: NodeFolder, facts: Mapping[str, object]) -> ConsensusMode:
     """Find out from its folder how a node last took part in the consensus; reads the disk.
 
-    `known` are the facts stored by the StateManager. StorageError if `voters recover` was started and not finished.
+    `facts` come from the StateManager. Raise StorageError if `voters recover` was started and not finished.
     """
     if (folder.log / RECOVERED).exists() and not folder.group.exists():
         raise StorageError(
@@ -113,7 +113,7 @@ def detect_consensus_mode(folder: NodeFolder, known: Mapping[str, object]) -> Co
         )
     if has_raft_log(folder):
         return ConsensusMode.VOTER
-    is_non_voter = known.get(NON_VOTER_FACT) and not has_single_node_log(folder)
+    is_non_voter = facts.get(NON_VOTER_FACT) and not has_single_node_log(folder)
     return ConsensusMode.FOLLOWER if is_non_voter else ConsensusMode.ALONE
 
 
@@ -141,20 +141,22 @@ def has_single_node_log(folder: NodeFolder) -> bool:
 
 
 def log_compaction_settings(settings: Settings) -> LogWriteLimits:
-    """When the log of a single-node cluster is compacted."""
+    """Return the limits at which the log of a single-node cluster is compacted."""
     return LogWriteLimits(compact_records=settings.log.snapshot_records, compact_bytes=settings.log.snapshot_bytes)
 
 
-def apply_stored_node_id(settings: Settings, known: object) -> Settings:
-    """Use the node name stored in the folder, whatever the machine is called; ConfigError if the settings name another.
+def apply_stored_node_id(settings: Settings, stored_id: object) -> Settings:
+    """Return the settings with the node name that is stored in the folder, whatever the machine is called.
 
-    Data and jobs are counted by node: under a new name the same games would count twice.
+    Raise ConfigError if the settings give another name. Games are counted by node, so under a new name they would count
+    twice.
     """
-    if not isinstance(known, str) or settings.node.node_id == known:
+    if not isinstance(stored_id, str) or settings.node.node_id == stored_id:
         return settings
     if "node_id" in settings.node.model_fields_set:
         raise ConfigError(
-            f"{settings.node.data_dir.absolute()} belongs to node {known}, not {settings.node.node_id}; remove "
+            f"{settings.node.data_dir.absolute()} belongs to node {stored_id}, not {settings.node.node_id}; remove "
             "node.node_id (RINGRIFT_NODE_ID), or choose another folder"
         )
-    return settings.model_copy(update={"node": settings.node.model_copy(update={"node_id": known})})
+    node = settings.node.model_copy(update={"node_id": stored_id})
+    return settings.model_copy(update={"node": node})

@@ -33,10 +33,15 @@ from p2p.api.auth_middleware import AuthDependencies
 from p2p.api.dashboard_files import dashboard_file_handlers
 from p2p.api.leader_forwarder import LeaderForwarder, add_leader_forwarding
 from p2p.api.node_facade import NodeFacade
-from p2p.api.peer import exchange as exchange_module
 from p2p.api.peer.connection_relay import relay_handlers
 from p2p.api.peer.consensus import voter_status_handlers, watch_and_propose_handlers
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers, ddp_rendezvous_handlers, diloco_helper_handlers
+from p2p.api.peer.exchange import (
+    chain_parent_handlers,
+    game_handover_handlers,
+    guest_audit_handlers,
+    shard_copy_handlers,
+)
 from p2p.api.peer.joining import join_handlers, reachability_handlers
 from p2p.api.peer.liveness import gossip_handlers, heartbeat_handlers
 from p2p.api.peer.notifications import notification_sync_handlers
@@ -83,10 +88,11 @@ from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.environment import SECRETS, copy_environment, read_secret
 from ringrift_core.config.node_section import NodeSettings
 
-REFRESH_S = 5.0  # between two updates of the status that nobody requests
-LIVE_REFRESH_S = 1.0  # the same while a live display shows it
+REFRESH_S = 5.0  # the time between two updates of a status that nobody requests
+LIVE_REFRESH_S = 1.0  # the time between two updates while a live display shows the status
 REFRESH_TIMEOUT_S = 30.0
-CALLS = {"gauntlet": "run_gauntlet", "training": "run_training", "selfplay": "run_gpu_selfplay_job"}  # for grep
+# The `call` field that log lines get for each kind of job, for users to grep.
+CALLS = {"gauntlet": "run_gauntlet", "training": "run_training", "selfplay": "run_gpu_selfplay_job"}
 
 logger = logging.getLogger(__name__)
 
@@ -97,11 +103,13 @@ class NodeHttpServer:
     def __init__(
         self, node: Node, access: ListenerSecurity, display: NodeDisplay, provenance: Mapping[str, str]
     ) -> None:
-        """`provenance` says where each setting comes from, by path."""
+        """Build the parts behind the routes. `provenance` says where each setting comes from, by path."""
         self.node = node
         self._access = access
         self._display = display
-        self._local = local = node.local
+        local = node.local
+        self._local = local
+
         self.board = StatusCache(node.pipeline, node, self._log_and_show_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._public_url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
@@ -113,12 +121,15 @@ class NodeHttpServer:
         self._usage = ResourceUsageApi(self._facade, self._queries, node.link.basics.store.samples)
         self._uploads = UploadsApi(self._facade, time.monotonic)
         self._spending = SpendingSync(local, node.renting, node.link.file_calls)
+
         self._log_tails = LogTailStore(local.folder.log_tails)
         self._log_shipper = LogShipper(local, node.link.file_calls, self._log_tails, self._secrets_to_redact)
         local.jobs.secrets = self._secrets_to_redact
         local.jobs.failure_listeners.append(self._log_shipper.queue_failure_log)
+
         self.play = create_play_client(local.settings, local.folder)
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
+
         local.conditions.add_source(lambda: access.tls_and_reload_problems(local.name, wall_clock()))
         if access.tls_files is not None:
             access.tls_files.published_hosts = self._published_hosts
@@ -136,18 +147,24 @@ class NodeHttpServer:
         try:
             services = await self._build_services(auth, metrics)
             handlers = self.build_handlers(auth, metrics)
-            parts = ServerDependencies(
-                handlers, self._access, auth, metrics, self._streams, link.accept_raft_connection, link.relays,
+            dependencies = ServerDependencies(
+                handlers,
+                self._access,
+                auth,
+                metrics,
+                self._streams,
+                link.accept_raft_connection,
+                link.relays,
                 members=lambda: link.state.member_and_token_count,
-            )  # fmt: skip
+            )
             async with (
                 self.incidents.restore_and_save_history(),
                 self._forwarder,
                 node.renting,
-                serve_on_listeners(parts, ports, self._show_notice, must_listen=must_listen) as found,
+                serve_on_listeners(dependencies, ports, self._show_notice, must_listen=must_listen) as listeners,
             ):
-                self.board.addresses = found.addresses
-                self._local.conditions.add_source(lambda: found.conditions)
+                self.board.addresses = listeners.addresses
+                self._local.conditions.add_source(lambda: listeners.conditions)
                 for text in (self._access.warning, link.basics.store.note):
                     if text:
                         self._show_notice(text)
@@ -179,7 +196,7 @@ class NodeHttpServer:
         )
 
     def build_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
-        """The handlers of all routes, by route; those that only the leader can handle are forwarded to it."""
+        """Build the handlers of all routes. Requests that only the leader can handle are forwarded to it."""
         handlers = {**self._user_handlers(auth, metrics), **self._peer_handlers()}
         translations = {
             **NetPathTranslator(self._facade, self.node.exchange.catalogue).translations_by_route,
@@ -257,10 +274,10 @@ class NodeHttpServer:
             **gossip_handlers(node.gossip, node.event_broadcast),
             **relay_handlers(link.relays.relay),
             **exchange.handlers,
-            **exchange_module.chain_parent_handlers(exchange.plans),
-            **exchange_module.game_handover_handlers(exchange.unfinished),
-            **exchange_module.guest_audit_handlers(exchange),
-            **exchange_module.shard_copy_handlers(exchange.shards),
+            **chain_parent_handlers(exchange.plans),
+            **game_handover_handlers(exchange.unfinished),
+            **guest_audit_handlers(exchange),
+            **shard_copy_handlers(exchange.shards),
             **checkpoint_copy_handlers(exchange.runs),
             **diloco_helper_handlers(exchange.helper),
             **ddp_rendezvous_handlers(exchange.shared_runs),
@@ -289,7 +306,10 @@ class NodeHttpServer:
         return services
 
     def _get_unready_reason(self) -> str:
-        """A node that has applied its own join has caught up, so a rolling update may stop the next voter."""
+        """Return why the node is not ready, or "" if it is.
+
+        A node that has applied its own join has caught up, so a rolling update may then stop the next voter.
+        """
         if reasons := self.board.health().reasons:
             return "; ".join(reasons)
         member = self._local.state.members.get(self._local.name)
@@ -308,7 +328,7 @@ class NodeHttpServer:
             await self.node.peer_watch.run(calls, beat)
 
     def _secrets_to_redact(self) -> list[str]:
-        """The values that no log may show when it leaves this node."""
+        """List the values that no log may show when it leaves this node."""
         environment = copy_environment()
         variables = filter(None, (read_secret(name, environment) for name in SECRETS))
         return [*self._access.credentials.secret_texts(), *variables, *list_secret_settings(self._local.settings)]
@@ -324,7 +344,7 @@ class NodeHttpServer:
             yield from self._access.tls_files.refusal_conditions(self._local.name)
 
     def _public_url(self) -> str:
-        """The URL at which people reach this node; "" if it has no port."""
+        """Return the URL at which people reach this node, or "" if it has no port."""
         member = self._local.state.members.get(self._local.name)
         published = () if member is None else member.addresses
         address = next(iter((*published, *self.board.addresses)), None)
@@ -344,7 +364,7 @@ def log_outcome(outcome: ActivityLine) -> None:
     """Write an outcome to the node's log."""
     level = logging.ERROR if outcome.weight == "trouble" else logging.INFO
     names = (("game", outcome.game), ("job", outcome.job), ("node", outcome.node))
-    where = "".join(f" {name}={value}" for name, value in names if value)
+    labels = "".join(f" {name}={value}" for name, value in names if value)
     call = next((call for kind, call in CALLS.items() if (outcome.job or "").startswith(f"{kind}-")), None)
     fields = {} if call is None else {"call": call}
-    logger.log(level, "%s%s: %s", outcome.event, where, outcome.text, extra={"fields": fields})
+    logger.log(level, "%s%s: %s", outcome.event, labels, outcome.text, extra={"fields": fields})

@@ -33,8 +33,7 @@ from p2p.consensus.nonvoter.polling_replica import NoVoterReachedError
 from p2p.membership.addresses import advertised
 from p2p.membership.addresses.dial_back import DialBackRequest, DialBackService, merge_dial_back_results
 from p2p.membership.addresses.monitor import unreachable_condition
-from p2p.membership.join import bootstrap as decision
-from p2p.membership.join import stored_membership
+from p2p.membership.join import bootstrap, stored_membership
 from p2p.membership.join.bootstrap_runner import JoinDependencies, JoinService
 from p2p.membership.join.client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
@@ -45,10 +44,10 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 
 PEERS_QUERIED_MAX = 8  # peers that are queried for the addresses at which they reach this node
-PAUSES_S = (0.0, 0.5, 1.0)  # before each round of queries; the first success ends it
-ID_BYTES = 16  # of the random id of a new cluster
+PAUSES_S = (0.0, 0.5, 1.0)  # the pause before each round of queries; the first success ends them
+ID_BYTES = 16  # the length of a new cluster's random id
 JoinCluster = Callable[
-    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[decision.BootstrapResult]
+    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[bootstrap.BootstrapResult]
 ]
 ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.create_single_node_engine,
@@ -87,7 +86,7 @@ async def connect_to_cluster(
             pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if pending_join is not None:
                 entry = await _join_and_save_membership(basics, pending_join, last_failure)
-                kind = ConsensusMode.ALONE if entry.kind is decision.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
+                kind = ConsensusMode.ALONE if entry.kind is bootstrap.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id = entry.cluster_id
                 contacts = entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
@@ -95,6 +94,7 @@ async def connect_to_cluster(
                     "node.non_voter is set, but this node already votes or has no peers to join; remove the setting, "
                     "or use --peers and an empty --data-dir"
                 )
+
             link = ClusterLink(basics, ENGINE_FACTORIES[kind], cluster_id, contacts)
             try:
                 await stack.enter_async_context(link.running())
@@ -112,16 +112,18 @@ async def connect_to_cluster(
 def must_join(basics: NodeStartupContext, kind: ConsensusMode, cluster_id: str) -> bool:
     """Whether a node has to join a cluster before it can start; reads the disk."""
     node = basics.settings.node
-    new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
-    is_non_voter = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return is_non_voter or (
-        new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_address_aliases(node)))
-    )
+    is_new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
+    if kind is ConsensusMode.FOLLOWER and not basics.is_guest:
+        return True
+    if not is_new:
+        return False
+    other_peers = advertised.exclude_own_addresses(node.peers, advertised.own_address_aliases(node))
+    return bool(other_peers)
 
 
 async def _join_and_save_membership(
     basics: NodeStartupContext, join: JoinCluster, last_failure: str
-) -> decision.BootstrapResult:
+) -> bootstrap.BootstrapResult:
     settings = basics.settings
     store = basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
@@ -131,7 +133,7 @@ async def _join_and_save_membership(
         return await asyncio.to_thread(build_join_command, settings, resources, member)
 
     entry = await join(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not decision.FoundOrJoin.FOUNDER:
+    if entry.kind is not bootstrap.FoundOrJoin.FOUNDER:
         await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
@@ -139,7 +141,7 @@ async def _join_and_save_membership(
 async def build_own_member_record(
     basics: NodeStartupContext, session: int, *, is_known_guest: bool = False
 ) -> OwnMemberFields:
-    """What this node reports of itself in a session; its addresses are those at which others have reached it."""
+    """Build this node's member fields for a session. Its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = advertised.advertised_addresses(node, await stored_membership.load_own_addresses(basics.store))
     return OwnMemberFields(
@@ -154,7 +156,7 @@ async def build_own_member_record(
     )
 
 
-async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> decision.BootstrapResult:
+async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> bootstrap.BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
@@ -168,10 +170,12 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         callbacks = await _build_join_callbacks(arrival, peers, note)
-        protocol = decision.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
+        protocol = bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adopted_id(facts))
         service = JoinService(protocol, peers, callbacks, arrival.last_failure)
         if not (inputs.peers or inputs.contacts):
             return await service.run()
+
+        # Respond to probes and to other new nodes while waiting.
         dial_back = DialBackService(KeyProofClient(arrival.tls), lambda _key: node.peers, time.monotonic)
         handlers = {
             **service.build_http_handlers(),
@@ -183,23 +187,25 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
         dependencies = ServerDependencies(handlers, access, auth, metrics)
         async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
             entry = await service.run()
-    note(f"{'founded' if entry.kind is decision.FoundOrJoin.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
+
+    verb = "founded" if entry.kind is bootstrap.FoundOrJoin.FOUNDER else "joined"
+    note(f"{verb} the cluster {entry.cluster_id}")
     return entry
 
 
-async def _build_bootstrap_input(context: JoinContext) -> decision.BootstrapInput:
+async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInput:
     node = context.node
     contacts = await stored_membership.load_contacts(context.facts)
-    own = advertised.own_address_aliases(node)
-    return decision.BootstrapInput(
+    own_addresses = advertised.own_address_aliases(node)
+    return bootstrap.BootstrapInput(
         node=node.node_id,
-        process_id=secrets.token_hex(decision.PROCESS_ID_BYTES),
-        peers=tuple(advertised.exclude_own_addresses(node.peers, own)),
+        process_id=secrets.token_hex(bootstrap.PROCESS_ID_BYTES),
+        peers=tuple(advertised.exclude_own_addresses(node.peers, own_addresses)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
         jitter=secrets.randbelow(1 << 20) / (1 << 20),
-        contacts=tuple(it.address for it in contacts if it.node != node.node_id),
-        address=next((peer for peer in node.peers if peer in own), ""),
+        contacts=tuple(contact.address for contact in contacts if contact.node != node.node_id),
+        address=next((peer for peer in node.peers if peer in own_addresses), ""),
     )
 
 
@@ -210,14 +216,14 @@ async def _build_join_callbacks(
     facts = context.facts
     key = context.key
 
-    async def save_adoption(adoption: decision.AdoptedClusterId) -> None:
+    async def save_adoption(adoption: bootstrap.AdoptedClusterId) -> None:
         await stored_membership.save_adopted_id(facts, adoption)
 
-    async def save_admission(found: tuple[decision.NodeContact, ...], session: int) -> None:
-        await stored_membership.save_contacts(facts, found, session)
+    async def save_admission(contacts: tuple[bootstrap.NodeContact, ...], session: int) -> None:
+        await stored_membership.save_contacts(facts, contacts, session)
 
-    async def check_reachability(own: Iterable[str], responsive: Sequence[str]) -> bool:
-        addresses = advertised.candidate_addresses(node, own)
+    async def check_reachability(own_addresses: Iterable[str], responsive: Sequence[str]) -> bool:
+        addresses = advertised.candidate_addresses(node, own_addresses)
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=addresses)
         queried = responsive[:PEERS_QUERIED_MAX] if node.port else ()
         reached = None

@@ -34,14 +34,14 @@ from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.errors import RingriftError, StorageError
 
-POLL_S = 2.0  # between two checks whether this node is still a member
+POLL_S = 2.0  # the time between two checks whether this node is still a member
 POLL_TIMEOUT_S = 60.0
-STORE_S = 60.0  # between two writes of how long members have been silent
-FREE_S = 5.0  # for the jobs of this machine to end in a pause
+STORE_S = 60.0  # the time between two saves of how long members have been silent
+FREE_S = 5.0  # a request to pause waits this long for the jobs to end
 FREE_POLL_S = 0.05
-HANDOVER_S = 25.0  # for other nodes to copy the files of a machine that is taken away
-STORED_MAX = 500  # nodes whose silence is stored; a fact has 64 KiB at most
-SILENCES = "silences"  # facts of the StateManager: seconds by node
+HANDOVER_S = 25.0  # other nodes get this long to copy the files of a machine that is being reclaimed
+STORED_MAX = 500  # the silence of at most this many nodes is stored, because an entry is limited to 64 KiB
+SILENCES = "silences"  # the StateManager key for the seconds of silence, by node
 
 logger = logging.getLogger(__name__)
 
@@ -105,29 +105,31 @@ class MemberLifecycle:
         self._on_pause_changed()
         if not request.paused:
             return MemberActionProgress(node=node, done=True, text=f"{node} is accepting jobs again")
+
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):
                 await self._wait_until_idle()
-        busy = tuple(f"{job} must stop" for job in self._running_job_names())
-        return MemberActionProgress(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
+        waits = tuple(f"{job} must stop" for job in self._running_job_names())
+        return MemberActionProgress(node=node, done=not waits, text=f"{node} is {pause.reason}", waits=waits)
 
     async def hand_over_on_preemption(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
         self._local.machine.pause.mark_preempted()
         self._on_pause_changed()
-        ends = {asyncio.ensure_future(self._move_work_to_peers()), asyncio.ensure_future(at_once.wait())}
-        await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
-        for task in ends:
+        tasks = {asyncio.ensure_future(self._move_work_to_peers()), asyncio.ensure_future(at_once.wait())}
+        await asyncio.wait(tasks, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*ends, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _move_work_to_peers(self) -> None:
         await self._wait_until_idle()
-        others = self._exchange.live_peers()
+        peers = self._exchange.live_peers()
         jobs = self._local.state.jobs.active.values()
-        playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
-        await self._exchange.unfinished.send_to_peers([*dict.fromkeys((*playing, *sorted(others)))])
+        selfplay_peers = [job.node for job in jobs if job.kind == "selfplay" and job.node in peers]
+        recipients = list(dict.fromkeys((*selfplay_peers, *sorted(peers))))
+        await self._exchange.unfinished.send_to_peers(recipients)
         await self._exchange.runs.replicate_saved_runs(at_once=True)
         await self._wait_until_idle(with_files=True)
 
@@ -138,7 +140,7 @@ class MemberLifecycle:
 
     def _running_job_names(self) -> tuple[str, ...]:
         jobs = self._local.jobs.running.items()
-        running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stop_reason))
+        running = (name for name, job in jobs if not job.ended and (job.child is not None or not job.stop_reason))
         return (*running, *self._pipeline.own_selfplay.processes)
 
     def _on_pause_changed(self) -> None:
@@ -147,13 +149,14 @@ class MemberLifecycle:
         self._pipeline.wake_controllers()
 
     async def _wait_until_idle(self, *, with_files: bool = False) -> None:
-        """Wait until no job is running here; `with_files` also until other nodes have copied what only this one has."""
+        """Wait until no job is running here and, if `with_files` is set, until peers have copies of all its files."""
         exchange = self._exchange
         while True:
-            if not self._running_job_names() and not (
-                with_files and exchange.live_peers() and await exchange.handover.list_unreplicated(self.node)
-            ):
-                return
+            if not self._running_job_names():
+                if not with_files or not exchange.live_peers():
+                    return
+                if not await exchange.handover.list_unreplicated(self.node):
+                    return
             await asyncio.sleep(FREE_POLL_S)
 
     # ---- the service ----
@@ -163,7 +166,7 @@ class MemberLifecycle:
         stored_at = time.monotonic()
         durations = _parse_silence_durations(facts.get(SILENCES))
         silence = SilenceAccumulator(self._local.live_settings, stored_at, durations)
-        former = clone_check.last_run_addresses(facts)
+        former_addresses = clone_check.last_run_addresses(facts)
         await self._save_addresses_and_silences(durations)
 
         async def poll() -> None:
@@ -172,12 +175,12 @@ class MemberLifecycle:
             at = time.monotonic()
             status = await self._detector.check_membership(state, self._local.consensus.write_problem)
             await self._rejoin_or_exit_if_removed(status)
-            await self._resolve_duplicate_node(state, former)
+            await self._resolve_duplicate_node(state, former_addresses)
             silence.update(self._local.membership.silent_nodes_s(state, at), state.epoch, at)
             await self._remove_silent_members(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
-                former.clear()  # a clone that has started together with this node would respond there by now
+                former_addresses.clear()  # a clone that has started together with this node would respond there by now
                 await self._save_addresses_and_silences(silence.silent_s)
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
@@ -197,13 +200,13 @@ class MemberLifecycle:
             await self._store.save_state({REMOVED_FACT: True})
             self._request_exit(self._describe_removal(self.node, self._local.folder.root))
 
-    async def _resolve_duplicate_node(self, state: ClusterState, former: Iterable[str]) -> None:
-        """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.
+    async def _resolve_duplicate_node(self, state: ClusterState, former_addresses: Iterable[str]) -> None:
+        """Handle two nodes that run with the same key: the later one exits, and the earlier one then joins again.
 
-        `former` are the addresses of its last run.
+        `former_addresses` are the addresses of this node's last run.
         """
         try:
-            await self._require_no_clone(former)
+            await self._require_no_clone(former_addresses)
         except RingriftError as error:
             self._request_exit(str(error))
         member = state.members.get(self.node)
@@ -222,7 +225,7 @@ class MemberLifecycle:
     async def _remove_silent_members(self, silent_s: Mapping[str, float]) -> None:
         if not self._local.is_leader:
             return
-        with suppress(StorageError):  # the next count decides again
+        with suppress(StorageError):  # the next poll tries again
             policy = MemberExpiryPolicy(self._local.settings)
             for payload in policy.decide(self._local.state, self._local.clock(), silent_s).commands:
                 result = await self._local.leader_proposer("MEMBER_POLICY").propose_once(payload)
@@ -230,4 +233,6 @@ class MemberLifecycle:
 
 
 def _parse_silence_durations(fact: Json) -> dict[str, float]:
-    return {node: for_s for node, for_s in fact.items() if isinstance(for_s, float)} if isinstance(fact, dict) else {}
+    if not isinstance(fact, dict):
+        return {}
+    return {node: silent_s for node, silent_s in fact.items() if isinstance(silent_s, float)}

@@ -57,7 +57,7 @@ from p2p.membership.voters.demotion_detector import DemotionDetector
 from p2p.membership.voters.divergence import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
-from p2p.node import data_folder as startup
+from p2p.node import data_folder
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_member_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
@@ -78,9 +78,9 @@ from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 
-VOTING_S = 1.0  # between two checks of who should vote
-VOTING_TIMEOUT_S = 60.0  # for one check, which may start a Raft process and write to the disk
-CONTACTS_S = 10.0  # between two updates of the contacts that are stored for the next start
+VOTING_S = 1.0  # the time between two checks of who should vote
+VOTING_TIMEOUT_S = 60.0  # the limit for one check, which may start a Raft process and write to the disk
+CONTACTS_S = 10.0  # the time between two saves of the contacts for the next start
 
 
 @asynccontextmanager
@@ -94,10 +94,15 @@ async def run_node_without_http(
 ) -> AsyncIterator["Node"]:
     """Run a node without its HTTP server until the block ends. With a new folder it is a single-node cluster.
 
-    `duty` (managers/pipeline.py) is what it does on its own; a node of a larger cluster leaves nothing out.
-    `arrive` is called to join a cluster if the node has no log, but peers. `tls`: for calls to other nodes over https;
-    None: plain HTTP. `paths` has run since before the node joined. Raises the RingriftError with which the node or the
-    block fails.
+    Args:
+        settings: The node's local settings.
+        duty: What the node does on its own (managers/pipeline.py). A node of a larger cluster must do everything.
+        arrive: Called to join a cluster if the node has peers but no log.
+        tls: The context for calls to other nodes, or None for plain HTTP.
+        paths: The path monitor, which has been running since before the node joined.
+
+    Raises:
+        RingriftError: The node or the block has failed.
     """
     try:
         async with (
@@ -116,24 +121,35 @@ async def run_node_without_http(
 @asynccontextmanager
 async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[startup.NodeStartupContext, startup.ConsensusMode, str]]:
-    """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
+) -> AsyncIterator[tuple[data_folder.NodeStartupContext, data_folder.ConsensusMode, str]]:
+    """Lock the data folder until the block ends. Yield the startup context, the consensus mode and the cluster id."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(make_writable_folder, folder.root)
-    async with startup.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
-        known = await state_manager.load_state()
-        require_not_removed(known, folder.root)
-        kind = await asyncio.to_thread(startup.detect_consensus_mode, folder, known)
-        if kind is not startup.ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {startup.NEEDS_RUNNING_NODE}")
-        settings = startup.apply_stored_node_id(settings, known.get(NAME_FACT))
-        key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
+    async with data_folder.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
+        facts = await state_manager.load_state()
+        require_not_removed(facts, folder.root)
+        kind = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, facts)
+        if kind is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
+            raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
+
+        settings = data_folder.apply_stored_node_id(settings, facts.get(NAME_FACT))
+        key = await asyncio.to_thread(load_or_create_key, folder.root)
         prover = KeyProofClient(tls, find_pin=KeyPin)
-        await require_no_running_clone(last_run_addresses(known), key.text, prover, folder.root)
+        await require_no_running_clone(last_run_addresses(facts), key.text, prover, folder.root)
+
         pins = await asyncio.to_thread(load_pins, folder.root)
-        schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = startup.NodeStartupContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
-        yield basics, kind, str(known.get(stored_membership.CLUSTER_ID_FACT) or "")
+        stored_schema = facts.get(SCHEMA_FACT)
+        basics = data_folder.NodeStartupContext(
+            settings,
+            folder,
+            state_manager,
+            key,
+            tls,
+            is_guest=bool(facts.get(GUEST_FACT)),
+            pins=pins,
+            last_schema=stored_schema if isinstance(stored_schema, int) else 1,
+        )
+        yield basics, kind, str(facts.get(stored_membership.CLUSTER_ID_FACT) or "")
 
 
 @asynccontextmanager
@@ -144,12 +160,18 @@ async def run_node_components(
     if paths is not None:
         paths.attach_cluster(link)
     basics = link.basics
-    settings, folder, consensus = basics.settings, basics.folder, link.consensus
-    name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
+    settings = basics.settings
+    folder = basics.folder
+    name = settings.node.node_id
+    consensus = link.consensus
+
+    state = consensus.state
+    clock = SteadyClock(at_least=state.now)
     session = next_session(state.members, name, clock())
     own = await build_own_member_record(basics, session, is_known_guest=state.is_known_guest(name))
     link.journal.begin(state.seq)
     live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
+
     async with (
         EventRouter(name, str(own.session), clock, link.journal, trace=settings.monitoring.debug) as router,
         LocalLauncher(
@@ -184,27 +206,27 @@ class Node:
         duty: frozenset[str],
         paths: PathMtuMonitor | None = None,
     ) -> None:
-        basics, consensus, calls = link.basics, link.consensus, link.calls
-        settings, folder, name = basics.settings, basics.folder, basics.settings.node.node_id
-        self.link, self._paths = link, paths
+        self.link = link
+        self._paths = paths
+        basics = link.basics
+        consensus = link.consensus
+        calls = link.calls
+        settings = basics.settings
+        name = settings.node.node_id
 
         # this node, and what it knows of the others
         self.gossip = link.create_gossip(run.own.session)
-        self.local = local = LocalNode(live, folder, run, consensus, launcher, self.gossip, link.breaker)
+        self.local = local = LocalNode(live, basics.folder, run, consensus, launcher, self.gossip, link.breaker)
         self.voters = VoterMonitor(local, consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
-        downloads = NetImporter(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
-        self.exchange = exchange = PeerFileExchange(local, link.file_calls, downloads.register)
+        importer = NetImporter(basics.folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
+        self.exchange = exchange = PeerFileExchange(local, link.file_calls, importer.register)
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
         # what it reports to the others
-        self._report = report = SelfReporter(pipeline, exchange, time.monotonic)
-        self._heartbeat = HeartbeatSender(
-            name, calls, consensus, report.build_heartbeat, Clocks(wall_clock, time.monotonic),
-            lambda: live.current.jobs.lease_seconds, is_calm=report.can_skip_heartbeat,
-            hear=lambda *response: local.membership.record_leader_response(local.state, *response),
-        )  # fmt: skip
+        self._reporter = SelfReporter(pipeline, exchange, time.monotonic)
+        self._heartbeat = _build_heartbeat_sender(local, link, self._reporter)
         signer = EventSigner(name, basics.key, local)
         self.event_broadcast = EventBroadcaster(run.router, calls, self.gossip, local, signer, wall_clock)
 
@@ -238,32 +260,38 @@ class Node:
 
     def _register_listeners(self) -> None:
         """Connect what must not wait for the next pass of a service."""
-        link, consensus = self.link, self.link.consensus
-        local, pipeline, exchange = self.local, self.pipeline, self.exchange
+        link = self.link
+        consensus = link.consensus
+        local = self.local
+        pipeline = self.pipeline
+        exchange = self.exchange
+
         for source in (self._network_conditions, self.settings_sync.conditions, self.renting.conditions):
             local.conditions.add_source(source)
         local.conditions.add_source(partial(exchange.catalogue.disk_error_conditions, local.name))
         for backup in self._backups:
             local.conditions.add_source(partial(backup.missing_drive_conditions, local.name))
+
         pipeline.start_hooks.append(self.settings_sync.push_local_settings)
         link.add_voter_status_listener(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_peer_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_peer_time(after.now))
         consensus.on_applied(lambda before, after, _result: exchange.models.wake_on_new_champion(before, after))
         exchange.models.wake_installer = pipeline.wake_controllers
-        self._report.wake_on_gauntlet_progress(self._heartbeat.wake)
+
+        self._reporter.wake_on_gauntlet_progress(self._heartbeat.wake)
         local.report_listeners += [
             exchange.runs.on_checkpoint_report,
             exchange.shared_runs.on_job_report,
             exchange.helper.on_job_report,
+            exchange.new_shards.queue_reported_shard,
         ]
-        local.report_listeners.append(exchange.new_shards.queue_reported_shard)
         self.local.jobs.host.gauntlets.leader_lacks_schema = self.upgrade.leader_lacks_schema
 
     @property
     def services(self) -> tuple[Service, ...]:
         """The services besides those of the pipeline; they need the node's HTTP server, so NodeHttpServer runs them."""
-        gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.build_gossip_record))
+        gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._reporter.build_gossip_record))
         return (
             Service(name="VOTERS", run=self._reconcile_voters_loop, progress_s=2 * VOTING_TIMEOUT_S),
             Service(name="CONTACTS", run=self._save_contacts_loop, progress_s=10 * CONTACTS_S),
@@ -278,7 +306,7 @@ class Node:
             *self.exchange.services,
             *self.renting.services,
             *orphan_watchdog_services(copy_environment(), self.local, self.lifecycle.hand_over_on_preemption),
-            *(it.service for it in self._backups),
+            *(backup.service for backup in self._backups),
         )
 
     def _network_conditions(self) -> Iterator[Condition]:
@@ -302,13 +330,15 @@ class Node:
         """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
         async def save() -> None:
-            found = tuple(it for it in list_voter_contacts(self.local.state) if it.node != self.local.name)
-            if found and found != self._saved_contacts:
+            contacts = tuple(
+                contact for contact in list_voter_contacts(self.local.state) if contact.node != self.local.name
+            )
+            if contacts and contacts != self._saved_contacts:
                 if self.link.basics.pins is not None:
-                    keys = collect_contact_keys(self.local.state, found)
+                    keys = collect_contact_keys(self.local.state, contacts)
                     await asyncio.to_thread(save_pins, self.local.folder.root, keys)
-                await stored_membership.save_contacts(self.link.basics.store, found)
-                self._saved_contacts = found
+                await stored_membership.save_contacts(self.link.basics.store, contacts)
+                self._saved_contacts = contacts
             if (schema := self.local.state.schema_version) != self._stored_schema:
                 await self.link.basics.store.save_state({SCHEMA_FACT: schema})
                 self._stored_schema = schema
@@ -329,8 +359,22 @@ class Node:
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
 
+def _build_heartbeat_sender(local: LocalNode, link: ClusterLink, reporter: SelfReporter) -> HeartbeatSender:
+    return HeartbeatSender(
+        local.name,
+        link.calls,
+        link.consensus,
+        reporter.build_heartbeat,
+        Clocks(wall_clock, time.monotonic),
+        lambda: local.live_settings.current.jobs.lease_seconds,
+        is_calm=reporter.can_skip_heartbeat,
+        hear=lambda *response: local.membership.record_leader_response(local.state, *response),
+    )
+
+
 def _build_backups(local: LocalNode, settings: Settings, clock: Clock) -> tuple[BackupScheduler, ...]:
-    role, target = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_folder
+    role = local.role(EXTERNAL_SYNC_LEADER)
+    target = settings.exchange.backup_folder
     if target is None:
         return ()
     hours = settings.exchange.backup_hours
@@ -338,7 +382,7 @@ def _build_backups(local: LocalNode, settings: Settings, clock: Clock) -> tuple[
 
 
 def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[str]) -> SettingsSync:
-    """Guests never write settings, and neither does a node that runs only for one command."""
+    """Build the settings sync. Guests never write settings, and neither does a node that runs for one command."""
     return SettingsSync(
         local,
         explicitly_set_values(link.basics.settings),
@@ -348,9 +392,9 @@ def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[st
 
 
 def unwrap_ringrift_error(group: BaseExceptionGroup[BaseException]) -> RingriftError | None:
-    """The first RingriftError in an exception group; None if the group holds other errors too."""
-    ours, others = group.split(RingriftError)
-    error: BaseException | None = ours
+    """Return the first RingriftError in an exception group, or None if the group also holds other errors."""
+    ringrift_errors, other_errors = group.split(RingriftError)
+    error: BaseException | None = ringrift_errors
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    return error if others is None and isinstance(error, RingriftError) else None
+    return error if other_errors is None and isinstance(error, RingriftError) else None

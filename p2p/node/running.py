@@ -46,10 +46,10 @@ from ringrift_core.game.config_key import ConfigKey
 
 T = TypeVar("T")
 Record = Callable[[int], Awaitable[Join]]
-CHANGE_S = 30.0  # for one wait for a change of the state
-INSTALL_CHECK_S = 1.0  # between two checks whether the last champion is installed
+CHANGE_S = 30.0  # the limit for one wait for a change of the state
+INSTALL_CHECK_S = 1.0  # the time between two checks whether the last champion is installed
 INSTALL_CHECKS_MAX = 60
-RATING_CHECK_S = 1.0  # between two checks whether it is rated
+RATING_CHECK_S = 1.0  # the time between two checks whether the last champion is rated
 NO_PORTS = {"port": 0, "metrics_port": 0, "health_port": 0}  # only the Unix socket is open
 
 
@@ -62,7 +62,7 @@ class NodeRunOptions:
     must_listen: bool = False  # True: a port that is taken is an error, and port 0 picks a free one
 
     def after(self, seconds: float) -> "NodeRunOptions":
-        """The same limits with `seconds` less time, for a restart of the node."""
+        """Return the same limits with `seconds` less time, for a restart of the node."""
         return self if self.minutes is None else replace(self, minutes=max(0.0, self.minutes - seconds / 60))
 
 
@@ -71,32 +71,33 @@ class StoppedBeforeJoinError(RingriftError):
 
 
 async def await_unless_stopped(work: Coroutine[None, None, T], stop: ShutdownState) -> T:
-    """Return the result of some work; StoppedBeforeJoinError if the node is told to stop before that."""
-    working = asyncio.ensure_future(work)
-    stopping = asyncio.ensure_future(stop.requested.wait())
+    """Return the result of `work`. Raise StoppedBeforeJoinError if the node is told to stop first."""
+    work_task = asyncio.ensure_future(work)
+    stop_task = asyncio.ensure_future(stop.requested.wait())
     try:
-        await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
-        if not working.done():
+        await asyncio.wait({work_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+        if not work_task.done():
             raise StoppedBeforeJoinError("stopping")
-        return working.result()
+        return work_task.result()
     finally:
-        for task in (working, stopping):
+        for task in (work_task, stop_task):
             task.cancel()
-        await asyncio.gather(working, stopping, return_exceptions=True)
+        await asyncio.gather(work_task, stop_task, return_exceptions=True)
 
 
 async def run_node(
     settings: Settings, wish: NodeRunOptions, screen: NodeDisplay, provenance: Mapping[str, str] | None = None
 ) -> int:
-    """Run a node until a signal or one of the limits in `wish`; returns the exit code. RingriftError if the node fails.
+    """Run a node until a signal or one of the limits in `wish`, and return the exit code.
 
-    `provenance` says where each setting comes from; without it only defaults are recognised.
+    `provenance` says where each setting comes from; without it only defaults are recognised. Raise RingriftError if the
+    node fails.
     """
     stop = ShutdownState()
     environment = copy_environment()
-    async with report_to_systemd(environment, screen) as shown:
-        with handle_stop_signals(stop, shown, preemption_signals(environment)):
-            await _run_until_stopped(stop, settings, wish, shown, provenance)
+    async with report_to_systemd(environment, screen) as display:
+        with handle_stop_signals(stop, display, preemption_signals(environment)):
+            await _run_until_stopped(stop, settings, wish, display, provenance)
     return stop.exit_code
 
 
@@ -107,7 +108,7 @@ async def _run_until_stopped(
     display: NodeDisplay,
     provenance: Mapping[str, str] | None,
 ) -> None:
-    """Run a node until it ends or should stop, again whenever its address has changed."""
+    """Run a node until it ends or should stop. Restart it whenever its address has changed."""
     access = await asyncio.to_thread(load_listener_security, settings.node, copy_environment())
     access.reloader.listeners.append(lambda: add_log_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request_reload
@@ -117,14 +118,14 @@ async def _run_until_stopped(
     async def arrive(
         node: NodeSettings, facts: NodeFactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
-        paths.peers |= {it.address for it in await load_contacts(facts)}
+        paths.peers |= {contact.address for contact in await load_contacts(facts)}
         tls = access.client_tls
         must_listen = limits.must_listen
         context = JoinContext(node, access, facts, key, record, wall_clock, tls, must_listen, last_failure)
         return await await_unless_stopped(join_or_found_cluster(context, display.show_message), stop)
 
     sources = infer_setting_sources(settings) if provenance is None else provenance
-    began_s = time.monotonic()
+    started_at = time.monotonic()
     restart = True
     with suppress(StoppedBeforeJoinError):
         async with access.reloader.poll_in_background(), paths.running():
@@ -135,7 +136,8 @@ async def _run_until_stopped(
                         display.show_message(f"note: {note}")
                     stop.kill_now = make_job_killer(node.local)
                     server = NodeHttpServer(node, access, display, sources)
-                    restart = await serve_until_stopped(server, limits.after(time.monotonic() - began_s), stop)
+                    remaining_limits = limits.after(time.monotonic() - started_at)
+                    restart = await serve_until_stopped(server, remaining_limits, stop)
                     if limits.champions is not None and not restart:
                         display.show_status(server.board.status)  # a live display leaves its last status on screen
                         for line in describe_champions(server.board.status):
@@ -160,7 +162,7 @@ async def run_embedded_node(settings: Settings, *, duty: frozenset[str] = EVERYT
 
 
 async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
-    """Serve a running node until it should stop; True if it should only restart."""
+    """Serve a running node until it should stop. Return True if it should only restart."""
     node = server.node
     settings = server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
@@ -171,12 +173,12 @@ async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, st
 
 
 async def _wait_for_stop(node: Node, board: StatusCache, limits: NodeRunOptions, stop: ShutdownState) -> bool:
-    """Wait until the node should stop; True if it should only restart because its address has changed.
+    """Wait until the node should stop. Return True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
     folder is gone, or when it was removed from its cluster or is too old for it.
     """
-    ends = [
+    stop_causes = [
         stop.requested.wait(),
         node.pipeline.supervisor.ended(),
         node.lifecycle.raise_when_removed(),
@@ -184,19 +186,19 @@ async def _wait_for_stop(node: Node, board: StatusCache, limits: NodeRunOptions,
         raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
-        ends.append(_wait_for_rated_champions(node.local, board, limits.champions))
-    tasks = [asyncio.ensure_future(end) for end in ends]
-    moving = asyncio.ensure_future(node.addresses.moved.wait())
+        stop_causes.append(_wait_for_rated_champions(node.local, board, limits.champions))
+    tasks = [asyncio.ensure_future(cause) for cause in stop_causes]
+    address_change = asyncio.ensure_future(node.addresses.moved.wait())
     try:
         timeout_s = None if limits.minutes is None else 60 * limits.minutes
-        done, _ = await asyncio.wait([*tasks, moving], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait([*tasks, address_change], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
-            task.result()
-        return done == {moving}
+            task.result()  # raises the error of a failed task
+        return done == {address_change}
     finally:
-        for task in (*tasks, moving):
+        for task in (*tasks, address_change):
             task.cancel()
-        await asyncio.gather(*tasks, moving, return_exceptions=True)
+        await asyncio.gather(*tasks, address_change, return_exceptions=True)
 
 
 async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champions: int) -> None:
@@ -226,7 +228,7 @@ def _active_games(node: LocalNode) -> tuple[str, ...]:
 
 
 def _champion_goal_games(node: LocalNode) -> tuple[str, ...]:
-    """The games that count for `--champions`; pausing all of them does not end the run."""
+    """Return the games that count for `--champions`. Pausing all of them does not end the run."""
     return _active_games(node) or node.games
 
 
@@ -238,14 +240,14 @@ def _format_start_message(node: LocalNode) -> str:
 
 def _are_champions_installed(node: LocalNode) -> bool:
     for game in _champion_goal_games(node):
-        present = node.installer.registry.production(ConfigKey.parse(game))
-        if present is None or present.sha256 != node.state.learner(game).champion:
+        installed = node.installer.registry.production(ConfigKey.parse(game))
+        if installed is None or installed.sha256 != node.state.learner(game).champion:
             return False
     return True
 
 
 def make_job_killer(node: LocalNode) -> Callable[[], None]:
-    """Create what a second signal calls: it kills all running jobs, whose end the stopping pipeline waits for."""
+    """Create the callback for a second signal. It kills the running jobs, for which the shutdown is waiting."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def kill(child: JobProcess) -> None:
@@ -259,6 +261,9 @@ def make_job_killer(node: LocalNode) -> Callable[[], None]:
 
 
 def infer_setting_sources(settings: Settings) -> Mapping[str, str]:
-    """Where settings come from when that was not recorded, by path: `default`, or `said` for any other value."""
-    base = Settings()
-    return {it: DEFAULT if get_setting(settings, it) == get_setting(base, it) else "said" for it in all_settings()}
+    """Guess the source of each setting, by path: `default`, or `said` if the value differs from the default."""
+    defaults = Settings()
+    return {
+        path: DEFAULT if get_setting(settings, path) == get_setting(defaults, path) else "said"
+        for path in all_settings()
+    }

@@ -33,7 +33,7 @@ POLL_S = 5.0
 BACKOFF_MAX_S = 300.0
 WARN_AFTER_FAILURES = 4  # the first requests often fail while a node is starting
 REQUEST_S = 3.0
-REQUESTS_MAX = 8  # per poll
+REQUESTS_MAX = 8  # a poll makes at most this many requests
 RESPONSE_BYTES_MAX = 1 << 20
 CONDITIONS_MAX = 3  # more would crowd out other advice
 IGNORED_ADVICE = "the cluster's values apply; remove the local ones, or adopt them with `ringrift-p2p config set`"
@@ -76,7 +76,7 @@ class SettingsConflictMonitor:
 
     @property
     def service(self) -> Service:
-        """Calls `poll` regularly."""
+        """The service that calls `poll` regularly."""
         return periodic_service("SETTINGS_CHECK", POLL_S, self.poll, timeout_s=10 * REQUEST_S)
 
     async def poll(self) -> None:
@@ -85,12 +85,16 @@ class SettingsConflictMonitor:
         state = self._local.state
         now = self._monotonic()
         is_seeded = state.settings is not None
-        wanted = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
-        self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in wanted}
+
+        keys = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
+        self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in keys}
         fetches = {node: fetch for (node, _, _), fetch in self._fetches.items()}
-        due = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
-        requests = (self._fetch_node_settings(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX])
+        due_nodes = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
+        requests = (
+            self._fetch_node_settings(node, fetches[node], is_seeded=is_seeded) for node in due_nodes[:REQUESTS_MAX]
+        )
         await asyncio.gather(*requests)
+
         others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
         conditions = tuple(self._find_conflicts(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
         for condition in conditions:
@@ -111,7 +115,8 @@ class SettingsConflictMonitor:
     async def _fetch_node_settings(self, node: str, fetch: _SettingsFetchState, *, is_seeded: bool) -> None:
         fetch.due_at = self._monotonic() + fetch.backoff_s
         fetch.backoff_s = backoff_s(fetch.backoff_s, 1, BACKOFF_MAX_S)
-        path, parse = ("/config/cluster", _parse_ignored_settings) if is_seeded else ("/config", parse_config_response)
+        path = "/config/cluster" if is_seeded else "/config"
+        parse = _parse_ignored_settings if is_seeded else parse_config_response
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             fetch.values = parse(content)
@@ -121,32 +126,36 @@ class SettingsConflictMonitor:
             logger.log(level, "cannot compare settings with %s: %s; retrying", node, error)
 
     def _find_conflicts(self, others: dict[str, NodeSettingValues], *, is_seeded: bool) -> Iterator[Condition]:
-        """One condition for all nodes with the same differences."""
+        """Yield one condition for each group of nodes that differ in the same way from the settings in force."""
         local = self._local
         in_force = settings_patch.cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
-            compared = {local.name: NodeSettingValues(ignored, ignored), **others}
+            values_by_node = {local.name: NodeSettingValues(ignored, ignored), **others}
         elif local.is_leader or not others:
-            compared = others
-        else:
-            compared = {local.name: NodeSettingValues(self._sync.explicit, in_force)}
+            values_by_node = others
+        else:  # a follower compares its own settings with the leader's
+            values_by_node = {local.name: NodeSettingValues(self._sync.explicit, in_force)}
             in_force = next(iter(others.values())).with_defaults
-        owner, remedy = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
+
+        owner = "cluster" if is_seeded else "leader"
+        remedy = IGNORED_ADVICE if is_seeded else ELECTION_ADVICE
         groups: dict[str, list[str]] = defaultdict(list)
-        for node, values in compared.items():
-            relevant = values.with_defaults
+        for node, values in values_by_node.items():
+            relevant_values = values.with_defaults
             if node not in local.state.voters:
-                relevant = settings_patch.find_overridden_values(values.explicit, in_force)
-            if differences := settings_patch.find_differences(relevant, in_force):
-                groups[settings_patch.describe_differences(differences, in_force, owner)].append(node)
+                relevant_values = settings_patch.find_overridden_values(values.explicit, in_force)
+            if differences := settings_patch.find_differences(relevant_values, in_force):
+                details = settings_patch.describe_differences(differences, in_force, owner)
+                groups[details].append(node)
+
         for details, nodes in groups.items():
             text = f"the settings of {join_names(nodes)} differ from the {owner}'s: {details}"
             yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
 
 
 def parse_config_response(content: bytes) -> NodeSettingValues:
-    """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
+    """Extract the cluster-wide values from any release's response to `/config`. Raise ValidationError if invalid."""
     response = ConfigResponse.model_validate_json(content, extra="ignore")
     values = _VALUES.validate_python(settings_patch.flatten_cluster_values(response.settings))
     explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}

@@ -36,8 +36,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import write_atomic
 
 RETRY_S = 5.0
-RETRY_MIN_S = 0.2  # while the state changes often
-TIMEOUT_S = 120.0  # for a proposal and two writes to the disk
+RETRY_MIN_S = 0.2  # the least time between two attempts, however often the state changes
+TIMEOUT_S = 120.0  # the limit for one proposal and two writes to the disk
 
 logger = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class LastStartSettings(StateRecord):
     pending: PendingSettingsChange | None = None
 
     def applied_values(self, settings: ClusterSettings, node: str) -> Values:
-        """The values that the cluster has already seen. A change that is older than the history is not repeated."""
+        """Return the values that the cluster has already seen. A change older than the history counts as seen."""
         if self.pending is None or self.pending.revision > settings.revision:
             return self.values
         revision = settings.find_revision(self.pending.revision)
@@ -70,7 +70,10 @@ class SettingsSync:
     """Writes the local settings of one session of a node to the cluster, where they should take effect."""
 
     def __init__(self, local: LocalNode, explicit: Values, is_founder: Callable[[], bool], *, may_write: bool) -> None:
-        """`is_founder`: whether the node has the cluster's only log, as in a new or restored cluster."""
+        """Prepare to apply the `explicit` local values.
+
+        `is_founder` returns whether the node has the cluster's only log, as in a new or restored cluster.
+        """
         self._local = local
         self._is_founder = is_founder
         self._may_write = may_write
@@ -87,7 +90,7 @@ class SettingsSync:
 
     @property
     def service(self) -> Service:
-        """Calls `push_local_settings` whenever it has work."""
+        """The service that calls `push_local_settings` whenever it has work."""
         return periodic_service(
             "SETTINGS_SYNC",
             RETRY_S,
@@ -98,12 +101,12 @@ class SettingsSync:
         )
 
     def conditions(self) -> Iterator[Condition]:
-        """Where this start has not had the effect that its owner may expect."""
+        """Yield a condition for each way in which this start has not had the effect that its owner may expect."""
         yield from self._failure_conditions()
         yield from self._omitted_setting_conditions()
 
     def start_notes(self) -> Iterator[str]:
-        """The conditions and conflicts that are known so far, for the terminal in which the node starts."""
+        """Yield the conditions and conflicts that are known so far, for the terminal in which the node starts."""
         yield from (condition.summary for condition in self.conditions())
         in_force = effective_values((self._local.state.settings or ClusterSettings()).values)
         for key, value in (self.ignored or {}).items():
@@ -112,24 +115,24 @@ class SettingsSync:
 
     def _omitted_setting_conditions(self) -> Iterator[Condition]:
         settings = self._local.state.settings or ClusterSettings()
-        kept = [
+        kept_settings = [
             f"{key} = {format_yaml_value(value)}"
             for key, value in find_differences(self._omitted, effective_values({})).items()
             if (key, value) in settings.values.items() and settings.origins[key].source.is_from_node
         ]
-        if kept:
+        if kept_settings:
             yield Condition(
                 type=ConditionType.SETTINGS_NOT_APPLIED,
                 reason="Omitted",
                 severity=Severity.INFO,
-                message=f"settings of an earlier start still apply: {', '.join(kept)}",
+                message=f"settings of an earlier start still apply: {', '.join(kept_settings)}",
                 remedy="to return one to its default, use `ringrift-p2p config unset KEY`",
                 node=self._local.name,
                 subject="omitted settings",
             )
 
     def _failure_conditions(self) -> Iterator[Condition]:
-        """A write that is failing, or dropped changes for as long as they differ from the cluster's settings."""
+        """Yield a condition while a write is failing, or while dropped changes differ from the cluster's settings."""
         settings = self._local.state.settings or ClusterSettings()
         if self._problem:
             reason = "WriteFailed"
@@ -181,7 +184,7 @@ class SettingsSync:
         return state.settings is not None or local.is_leader
 
     async def _propose_local_changes(self) -> bool:
-        """Propose what this start changes, and record the start; False if another change came first."""
+        """Propose what this start changes, and record the start. Return False if another change came first."""
         local = self._local
         path = self._local.folder.started_settings
         try:
@@ -192,12 +195,15 @@ class SettingsSync:
             self._rejection = str(error)
             stored = None
             previous = self.explicit
+
         # Omitted values stay on record, so that returning to the usual command is not taken for an edit.
         self._omitted = {key: value for key, value in previous.items() if key not in self.explicit}
-        started = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
+        this_start = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
+
+        # Store the revision before proposing it, so that the history shows after a crash whether it was written.
         if (command := self._build_change_command(previous)) is not None:
-            pending = PendingSettingsChange(revision=command.expected + 1, values=started.values)
-            stored = started.model_copy(update={"values": dict(previous), "pending": pending})
+            pending = PendingSettingsChange(revision=command.expected + 1, values=this_start.values)
+            stored = this_start.model_copy(update={"values": dict(previous), "pending": pending})
             await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
             result = await local.proposer("SETTINGS_SYNC").propose_once(command)
             if not result.accepted:
@@ -205,12 +211,16 @@ class SettingsSync:
                     return False
                 logger.warning("the cluster has refused the settings of this node: %s", result.reason)
                 self._rejection = result.reason
-        if stored != started:
-            await asyncio.to_thread(write_atomic, path, started.model_dump_json().encode())
+
+        if stored != this_start:
+            await asyncio.to_thread(write_atomic, path, this_start.model_dump_json().encode())
         return True
 
     def _previous_values(self, stored: LastStartSettings | None) -> Values:
-        """What to compare this start with. All values of a founder are new; none of a joiner are."""
+        """Return the values to compare this start with.
+
+        Without a record of an earlier start, all values of a founder count as new, and none of a joining node do.
+        """
         state = self._local.state
         if stored is not None and (stored.cluster_id == state.cluster_id or self._is_founder()):
             return stored.applied_values(state.settings or ClusterSettings(), self._local.name)
@@ -223,6 +233,7 @@ class SettingsSync:
             if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
                 return None
             return ChangeSettings(expected=0, values=dict(self.explicit), by=name, source=SettingsChangeSource.SEED)
+
         patch = settings_patch_for_restart(state, name, previous, self.explicit)
         if patch == SettingsPatch():
             return None
@@ -238,7 +249,7 @@ class SettingsSync:
 
 
 def load_last_start_settings(path: Path) -> LastStartSettings | None:
-    """The record of the last start; None if there is none. StorageError if it cannot be used."""
+    """Load the record of the last start, or None if there is none. Raise StorageError if it cannot be used."""
     try:
         return LastStartSettings.model_validate_json(path.read_bytes())
     except FileNotFoundError:

@@ -10,7 +10,8 @@ from typing import Protocol
 
 # Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
 # Without an entry it is SIGTERM, if anything.
-PREEMPTION_SIGNALS = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
+# Slurm sends it to jobs that were submitted with --signal=B:USR1@60, or run by srun.
+PREEMPTION_SIGNALS = {"SLURM_JOB_ID": signal.SIGUSR1}
 TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 
 
@@ -28,29 +29,29 @@ class ShutdownState:
         self.requested = asyncio.Event()
         self.at_once = asyncio.Event()  # set by a second signal
         self.exit_code = 0
-        self._number = signal.SIGINT  # the first signal
+        self._first_signal = signal.SIGINT
         self.kill_now: Callable[[], None] = lambda: None
         self.reload: Callable[[], None] = lambda: None
 
     def handle_signal(self, number: signal.Signals, display: MessageDisplay) -> None:
-        """Handle a signal."""
+        """Request a clean stop at the first signal, and an immediate one at any later signal."""
         if self.requested.is_set():
             display.show_message("stopping immediately")
             self.at_once.set()
             self.kill_now()
             return
-        self._number = number
-        self.exit_code = 130 if number is signal.SIGINT else 0
+        self._first_signal = number
+        self.exit_code = 128 + signal.SIGINT if number is signal.SIGINT else 0  # the shell's convention for Ctrl-C
         self.requested.set()
         display.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
     def is_preempted(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""
-        return self._number in PREEMPTION_SIGNALS.values() or (spot and self._number is signal.SIGTERM)
+        return self._first_signal in PREEMPTION_SIGNALS.values() or (spot and self._first_signal is signal.SIGTERM)
 
 
 def preemption_signals(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
-    """The signals by which the provider of this machine announces its loss, besides SIGTERM."""
+    """Return the signals by which the provider of this machine announces its loss, besides SIGTERM."""
     return tuple(number for variable, number in PREEMPTION_SIGNALS.items() if variable in environment)
 
 
@@ -63,22 +64,22 @@ def handle_stop_signals(
     SIGHUP calls `stop.reload`, as `handle_sighup` describes.
     """
     loop = asyncio.get_running_loop()
-    stopping = (signal.SIGINT, signal.SIGTERM, *more)
+    stop_signals = (signal.SIGINT, signal.SIGTERM, *more)
 
     def reload() -> None:
-        stop.reload()  # which is set later
+        stop.reload()  # looked up at each signal, because it is set later
 
     def hang_up() -> None:
         if not stop.requested.is_set():
             stop.handle_signal(signal.SIGHUP, display)
 
-    for number in stopping:
+    for number in stop_signals:
         loop.add_signal_handler(number, stop.handle_signal, number, display)
     try:
         with _mask_signals_for_children(more), handle_sighup(reload, hang_up):
             yield
     finally:
-        for number in stopping:
+        for number in stop_signals:
             loop.remove_signal_handler(number)
 
 
@@ -89,8 +90,8 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
     Child processes do not get the signal.
     """
     loop = asyncio.get_running_loop()
-    before = signal.getsignal(signal.SIGHUP)
-    needs_terminal = before is not signal.SIG_IGN and _has_terminal()  # nohup ignores the signal
+    previous_handler = signal.getsignal(signal.SIGHUP)
+    needs_terminal = previous_handler is not signal.SIG_IGN and _has_terminal()  # nohup ignores the signal
 
     def check_terminal() -> None:
         if needs_terminal and not _has_terminal():
@@ -102,13 +103,14 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
         loop.call_later(TERMINAL_CLOSE_S, check_terminal)
 
     loop.add_signal_handler(signal.SIGHUP, on_signal)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])  # a node under `guard` or `up` is such a child
+    # Under `guard` or `up`, this process has inherited the signal as blocked.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
     try:
         with _mask_signals_for_children([signal.SIGHUP]):
             yield
     finally:
         loop.remove_signal_handler(signal.SIGHUP)
-        signal.signal(signal.SIGHUP, before)
+        signal.signal(signal.SIGHUP, previous_handler)
 
 
 @contextmanager
@@ -120,11 +122,11 @@ def _mask_signals_for_children(numbers: Sequence[signal.Signals]) -> Iterator[No
     ended = threading.Event()
     if numbers:
         threading.Thread(target=ended.wait, name="notices", daemon=True).start()
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
         ended.set()
 
 

@@ -17,7 +17,7 @@ from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
 from p2p.node.display import NodeDisplay
 
-ALIVE_S = 10.0  # between two reports without a watchdog, or with one that waits for longer than three of them
+ALIVE_S = 10.0  # the longest time between two watchdog pings
 TEXT_MAX = 200
 
 
@@ -26,14 +26,15 @@ class SystemdNotifier:
 
     def __init__(self, path: str, watchdog_us: str) -> None:
         self._address = f"\0{path[1:]}" if path.startswith("@") else path
+        # Ping three times within the watchdog's timeout, which is given in microseconds.
         wanted_s = int(watchdog_us) / 3e6 if watchdog_us.isdecimal() else 0.0
         self.interval_s = min(ALIVE_S, wanted_s) if wanted_s else ALIVE_S
 
     def notify(self, *lines: str) -> None:
-        """Send some lines such as READY=1; a report that does not get there is left out."""
-        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
-            out.settimeout(0.0)
-            out.sendto("\n".join(lines).encode(), self._address)
+        """Send lines such as READY=1. A report that cannot be sent at once is dropped."""
+        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+            sender.settimeout(0.0)
+            sender.sendto("\n".join(lines).encode(), self._address)
 
     def set_status(self, text: str) -> None:
         """Change the text that `systemctl status` shows."""
@@ -71,15 +72,15 @@ class SystemdDisplay:
 
 @asynccontextmanager
 async def report_to_systemd(environment: Mapping[str, str], display: NodeDisplay) -> AsyncIterator[NodeDisplay]:
-    """Report to systemd until the block ends; yields the display to use, `display` itself without systemd."""
+    """Report to systemd until the block ends, and yield the display to use. Without systemd, that is `display`."""
     if not (path := environment.get("NOTIFY_SOCKET", "")):
         yield display
         return
     systemd = SystemdNotifier(path, environment.get("WATCHDOG_USEC", ""))
     systemd.notify("READY=1")
-    alive = asyncio.create_task(systemd.send_watchdog_pings())
+    ping_task = asyncio.create_task(systemd.send_watchdog_pings())
     try:
         yield SystemdDisplay(display, systemd)
     finally:
         systemd.notify("STOPPING=1")
-        alive.cancel()
+        ping_task.cancel()

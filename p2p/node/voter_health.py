@@ -22,15 +22,15 @@ from p2p.membership.voters.status_reports import VoterReport
 from p2p.transport.client.failure_reasons import EXPIRED, TLS_ERROR_CODES
 from p2p.transport.client.signed_calls import CallError
 
-SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
-CLOCK = "clock_off"  # code of a refusal
-POLLS_PER_TURN = 3  # of which one includes a voter that seems healthy
-FAR_S = 1e9  # stands for the clocks of voters that refuse calls because of it, as if they agreed with each other
+SILENCE_S = 20.0  # a heartbeat is missed only after this long, however short the lease: a node may be busy
+CLOCK = "clock_off"  # the error code of a call that was refused because the clocks differ
+POLLS_PER_TURN = 3  # one of this many polls also includes a voter that seems healthy
+FAR_S = 1e9  # the offset assumed for all voters that refuse calls with CLOCK, as if their clocks agreed
 SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
 
 class VoterHealthMonitor:
-    """The checks of one node."""
+    """Checks whether this node is fit to lead and, while it leads, how the other voters are doing."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class VoterHealthMonitor:
         self._node = local.name
         self._calls = calls
         self._consensus = consensus
-        self._others = local.membership
+        self._membership = local.membership
         self._heartbeat = heartbeat
         self._published: Set[str] = set()
         self._monotonic = monotonic
@@ -53,56 +53,62 @@ class VoterHealthMonitor:
         self._polls = 0
 
     def update_leader_eligibility(self) -> None:
-        """Decide whether this node should lead, and let Raft know; publish what Raft has found out about voters.
+        """Tell Raft whether this node may lead, and publish which voters had their state replaced.
 
-        After it has given up the leadership it should not until the next leader accepts its heartbeat.
+        A node that has given up the leadership may not lead again until the next leader accepts its heartbeat.
         """
-        leads = self._local.is_leader
+        is_leader = self._local.is_leader
         engine = self._consensus.engine
-        if leads != (self._leads_since is not None):
-            self._leads_since = self._monotonic() if leads else None
-            self._others.problems = {}
+        if is_leader != (self._leads_since is not None):
+            self._leads_since = self._monotonic() if is_leader else None
+            self._membership.problems = {}
             self._is_outvoted = False
+
         outdated = self._recently_resynced_nodes()
         for node in outdated.keys() - self._published:
             self._local.events.publish_state_replaced(node, outdated[node])
         self._published = outdated.keys()
+
         if not isinstance(engine, RaftConsensus):
             return
-        if leads:
+        if is_leader:
             engine.may_lead = self._is_reached_by_majority({*engine.connected_peers}) and not self._is_outvoted
         else:
             engine.may_lead = engine.may_lead or self._heartbeat.answer is not None
 
     def _is_reached_by_majority(self, connected: set[str]) -> bool:
-        """Whether most nodes that live send this leader heartbeats; `connected` are the voters that Raft reaches."""
+        """Return whether most live nodes send this leader heartbeats. `connected` has the voters that Raft reaches."""
         now = self._monotonic()
         timeout_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
         if self._leads_since is None or now - self._leads_since < timeout_s:
             return True
-        alive = connected | {node for node, it in self._others.gossip.member_observations().items() if it.is_alive}
-        heard = {node for node, it in self._others.sightings.latest.items() if now - it.at < timeout_s}
-        return 2 * (1 + len(alive & heard)) > 1 + len(alive)
+        alive = connected | {
+            node for node, observation in self._membership.gossip.member_observations().items() if observation.is_alive
+        }
+        heard = {
+            node for node, heartbeat in self._membership.sightings.latest.items() if now - heartbeat.at < timeout_s
+        }
+        return 2 * (1 + len(alive & heard)) > 1 + len(alive)  # this node counts as alive and heard
 
     def _clock_offsets_s(self) -> dict[str, float]:
-        """By how many seconds the clocks of other nodes are ahead of this leader's.
+        """Return by how many seconds the clocks of other nodes are ahead of this leader's.
 
         The first heartbeats to a new leader still compare with the clock of the previous one.
         """
         interval_s = self._local.settings.jobs.lease_seconds / BEATS_PER_LEASE
         since = math.inf if self._leads_since is None else self._leads_since + interval_s
-        latest = self._others.sightings.latest.items()
-        return {node: it.report.clock_ahead_s or 0.0 for node, it in latest if it.at >= since}
+        latest = self._membership.sightings.latest.items()
+        return {node: heartbeat.report.clock_ahead_s or 0.0 for node, heartbeat in latest if heartbeat.at >= since}
 
     async def update_node_problems(self) -> None:
-        """Find out what is wrong with nodes: on the leader with all, else with this one."""
+        """Find out what is wrong with the voters if this node leads, and otherwise with this node alone."""
         problem = self._heartbeat.trouble
         if self._local.is_leader:
-            self._others.problems = await self._find_voter_problems()
+            self._membership.problems = await self._find_voter_problems()
         else:
             own = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
-            found = own if problem else self._recently_resynced_nodes()
-            self._others.problems = {node: text for node, text in found.items() if node == self._node}
+            problems = own if problem else self._recently_resynced_nodes()
+            self._membership.problems = {node: text for node, text in problems.items() if node == self._node}
 
     @property
     def health_conditions(self) -> Iterator[Condition]:
@@ -112,7 +118,7 @@ class VoterHealthMonitor:
             yield from engine.outdated.conditions(self._node)
 
     def _recently_resynced_nodes(self) -> dict[str, str]:
-        """Nodes that had to be brought up to date recently, and why."""
+        """Return the nodes that had to be brought up to date recently, and why."""
         engine = self._consensus.engine
         return engine.outdated.reasons if isinstance(engine, RaftConsensus | NonVoterConsensus) else {}
 
@@ -122,39 +128,55 @@ class VoterHealthMonitor:
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
         responses = await fetch_voter_reports(self._calls, self._choose_voters_to_poll(voters, connected))
-        if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # the fault may be our own
-            responses |= await fetch_voter_reports(self._calls, [it for it in voters if it not in responses])
+        # The fault may be this node's, so poll all other voters too.
+        if any(isinstance(response, CallError) or response.trouble for response in responses.values()):
+            responses |= await fetch_voter_reports(self._calls, [voter for voter in voters if voter not in responses])
+
         ahead_s = self._clock_offsets_s()
-        ahead_s |= {node: FAR_S for node, it in responses.items() if isinstance(it, CallError) and CLOCK in it.codes}
+        ahead_s |= {
+            node: FAR_S
+            for node, response in responses.items()
+            if isinstance(response, CallError) and CLOCK in response.codes
+        }
         self._is_outvoted = is_own_clock_wrong(ahead_s.values())
         if self._is_outvoted:
             return {self._node: SET_CLOCK}
-        found = {node: describe_voter_problem(it, connected=node in connected) for node, it in responses.items()}
-        found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
-        return self._recently_resynced_nodes() | {node: text for node, text in found.items() if text}
+
+        problems = {
+            node: describe_voter_problem(response, connected=node in connected) for node, response in responses.items()
+        }
+        problems |= {node: SET_CLOCK for node, offset_s in ahead_s.items() if abs(offset_s) > SKEW_S}
+        return self._recently_resynced_nodes() | {node: text for node, text in problems.items() if text}
 
     def _choose_voters_to_poll(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
-        """Those that may have a problem, and now and then one of the others in turn."""
-        observed = self._others.gossip.member_observations()
-        problems = self._others.problems
-        healthy = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
-        suspect = [it for it in voters if it not in healthy or it not in connected or it in problems]
-        rest = [it for it in voters if it not in suspect]
+        """Choose the voters that may have a problem and, every few polls, one of the healthy ones in turn."""
+        observed = self._membership.gossip.member_observations()
+        problems = self._membership.problems
+        healthy = {
+            node for node, observation in observed.items() if observation.is_alive and observation.health == "ok"
+        }
+        suspects = [voter for voter in voters if voter not in healthy or voter not in connected or voter in problems]
+        healthy_voters = [voter for voter in voters if voter not in suspects]
         self._polls += 1
-        turn, is_due = divmod(self._polls, POLLS_PER_TURN)
-        return suspect if is_due or not rest else [*suspect, rest[turn % len(rest)]]
+        turn, polls_into_turn = divmod(self._polls, POLLS_PER_TURN)
+        if polls_into_turn == 0 and healthy_voters:
+            return [*suspects, healthy_voters[turn % len(healthy_voters)]]
+        return suspects
 
 
 def is_own_clock_wrong(ahead_s: Collection[float]) -> bool:
-    """Whether most clocks agree with each other but not with this node's; `ahead_s` are the others' leads over it."""
-    clocks = [0.0, *ahead_s]
-    return any(
-        abs(clock) > SKEW_S and 2 * sum(abs(clock - it) <= SKEW_S for it in clocks) > len(clocks) for clock in ahead_s
-    )
+    """Return whether most clocks agree with each other but not with this node's, given their offsets from it."""
+    offsets_s = [0.0, *ahead_s]
+    for offset_s in ahead_s:
+        if abs(offset_s) > SKEW_S:
+            agreeing_count = sum(abs(offset_s - other_s) <= SKEW_S for other_s in offsets_s)
+            if 2 * agreeing_count > len(offsets_s):
+                return True
+    return False
 
 
 def describe_voter_problem(response: VoterReport | CallError, *, connected: bool) -> str:
-    """What is wrong with a voter whose health was polled; "" for nothing, or for one that is gone altogether."""
+    """Describe what is wrong with a polled voter. Return "" if it is healthy, or gone altogether."""
     if isinstance(response, VoterReport):
         return response.trouble
     if CLOCK in response.codes:

@@ -39,7 +39,7 @@ class VoterReconciler:
         self._folder = local.folder
         self._link = link
         self._consensus = link.consensus
-        self._removal = removal
+        self._demotion = removal
         self._sent_peers: tuple[RaftPeer, ...] = ()
         self._last_problem = ""
 
@@ -47,32 +47,33 @@ class VoterReconciler:
         """Compare the voters in the state with what runs, and change one thing at most."""
         state = self._consensus.state
         engine = self._consensus.engine
-        chosen = self._node in state.voters
+        should_vote = self._node in state.voters
         if isinstance(engine, RaftConsensus):
             self._update_raft_peers(engine, state)
             status = engine.voter_status
-            left_out = not chosen and status is not None and self._node not in status.voters
-            if left_out or await self._was_removed(status, state):
+            has_left_group = not should_vote and status is not None and self._node not in status.voters
+            if has_left_group or await self._was_removed(status, state):
                 await self._become_non_voter()
             elif self._local.is_leader:
                 await self._change_raft_membership(engine, state)
         elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
             await self._bootstrap_raft_group()
-        elif chosen:
+        elif should_vote:
             await self._join_raft_group()
 
     async def _was_removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
         """Whether the group removed this voter while it was disconnected."""
-        removed = await self._removal.check_demoted(state, leaderless=status is not None and status.leader is None)
-        self._consensus.problem_hint = self._removal.message
+        removed = await self._demotion.check_demoted(state, leaderless=status is not None and status.leader is None)
+        self._consensus.problem_hint = self._demotion.message
         return removed
 
     def _update_raft_peers(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
         """Give the Raft process the addresses and keys of the other voters, and of those that are to be added."""
-        known = () if engine.voter_status is None else engine.voter_status.voters
-        leader = state.roles.get(LEADER)  # it may add this node to the group only to leave it then
-        adding = () if leader is None else (leader.node,)
-        peers = build_raft_peers(state, {*known, *state.voters, *adding} - {self._node}, self._link.changed_addresses())
+        raft_voters = () if engine.voter_status is None else engine.voter_status.voters
+        leader = state.roles.get(LEADER)  # the leader may add this node to the group, and then leave the group itself
+        leaders = () if leader is None else (leader.node,)
+        nodes = {*raft_voters, *state.voters, *leaders} - {self._node}
+        peers = build_raft_peers(state, nodes, self._link.changed_addresses())
         if peers != self._sent_peers:
             engine.set_peers(peers)
             self._sent_peers = peers
@@ -83,16 +84,17 @@ class VoterReconciler:
         """Add or remove one voter; later polls change the next ones."""
         if engine.voter_status is None:
             return
-        present = {*engine.voter_status.voters}
-        heard = {self._node, *engine.connected_peers}
-        after = next_single_voter_change(present, {*state.voters}, heard, self._node)
+        current_voters = {*engine.voter_status.voters}
+        connected = {self._node, *engine.connected_peers}
+        next_voters = next_single_voter_change(current_voters, {*state.voters}, connected, self._node)
         try:
-            for node in after - present:
+            for node in next_voters - current_voters:
                 await engine.add_voter(node)
                 logger.info("voters: adding %s", node)
-            for node in present - after:
+            for node in current_voters - next_voters:
                 await self._remove_voter(engine, node)
-            if after == present and (better := self._local.status.better_leader) in heard & present:
+            better = self._local.status.better_leader
+            if next_voters == current_voters and better in connected & current_voters:
                 await engine.transfer_leadership(better)
                 logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
             self._last_problem = ""
@@ -121,21 +123,21 @@ class VoterReconciler:
         logger.info("voters: this node is starting with an empty log and waiting for the leader to add it")
 
     async def _become_non_voter(self) -> None:
-        async def ready() -> None:
+        async def record_demotion() -> None:
             await self._link.basics.store.save_state({NON_VOTER_FACT: True})  # for the next start
             await asyncio.to_thread(delete_raft_log, self._folder)
 
-        await self._consensus.switch_engine(self._link.create_non_voter, ready)
+        await self._consensus.switch_engine(self._link.create_non_voter, record_demotion)
         self._consensus.problem_hint = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 
     async def _delete_single_node_log(self) -> None:
-        """Delete the log of the single-node cluster: started from it, the same cluster id would have two states."""
+        """Delete the single-node log, because a start from it would give the same cluster id a second state."""
         await asyncio.to_thread(delete_single_node_log, self._folder)
 
 
 def build_raft_peers(state: ClusterState, nodes: set[str], moved_addresses: Mapping[str, str]) -> tuple[RaftPeer, ...]:
-    """Addresses and keys of some members for the Raft process; one without an address can only dial this node.
+    """Return the addresses and keys of members for the Raft process. One without an address can only dial this node.
 
     `moved_addresses` takes precedence over the addresses in member records.
     """
@@ -150,11 +152,11 @@ def build_raft_peers(state: ClusterState, nodes: set[str], moved_addresses: Mapp
 def delete_raft_log(folder: NodeFolder) -> None:
     """Delete the log of a Raft group that this node does not belong to."""
     if folder.group.exists():
-        gone = folder.group.with_name("group.gone")
-        shutil.rmtree(gone, ignore_errors=True)
-        folder.group.rename(gone)  # atomic, even if deleting is interrupted
+        trash = folder.group.with_name("group.gone")
+        shutil.rmtree(trash, ignore_errors=True)
+        folder.group.rename(trash)  # atomic, even if deleting is interrupted
         fsync_folder(folder.log)
-        shutil.rmtree(gone, ignore_errors=True)
+        shutil.rmtree(trash, ignore_errors=True)
 
 
 def delete_single_node_log(folder: NodeFolder) -> None:

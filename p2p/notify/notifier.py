@@ -25,10 +25,10 @@ from p2p.notify.schemas import NotificationTestReport, SentNotificationLogs, Web
 from p2p.notify.webhook import Webhook
 
 POLL_S = 1.0
-GROUP_WAIT_S = 10.0  # for related incidents, and for a node of a higher rank to respond
-RETRY_S = (2.0, 10.0, 30.0, 60.0)  # after each failure in a row; the last one repeats
-FAILING_AFTER = 3  # failures in a row
-PASS_TIMEOUT_S = 300.0  # for one message per game, and two about incidents
+GROUP_WAIT_S = 10.0  # the wait for related incidents, and for a node of a higher rank to respond
+RETRY_S = (2.0, 10.0, 30.0, 60.0)  # the wait after each consecutive failure; the last one repeats
+FAILING_AFTER = 3  # a receiver is reported after this many failures in a row
+PASS_TIMEOUT_S = 300.0  # enough for one message per game, and two about incidents
 
 logger = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ class StandaloneSenderPolicy:
     """A process that notifies on its own, such as `serve`. A node overrides the methods to involve its cluster."""
 
     def __init__(self, name: str, link: Callable[[], str]) -> None:
-        """`link` returns the URL at which people reach the process, or ""."""
+        """Name the sender. `link` returns the URL at which people reach the process, or ""."""
         self.name = name
         self.link = link
 
@@ -50,15 +50,15 @@ class StandaloneSenderPolicy:
         return True
 
     def notify_after_s(self, _condition: Condition, /) -> float | None:
-        """For how long a condition must hold before it is sent; None: it is never sent."""
+        """Return how long a condition must hold before it is sent, or None if it is never sent."""
         return NOTIFY_AFTER_S
 
     def announcements(self) -> Iterable[Notification]:
-        """Messages that are not about incidents; each is sent unless the log has its entries."""
+        """Return the messages that are not about incidents. Each is sent unless the log has its entries."""
         return ()
 
     async def sync_sent_logs(self, _notifier: "Notifier", /) -> Collection[str]:
-        """Exchange logs with the other senders; returns the digests of the receivers that those take care of."""
+        """Exchange logs with the other senders, and return the digests of the receivers that they serve."""
         return ()
 
 
@@ -66,7 +66,7 @@ class StandaloneSenderPolicy:
 class _ReceiverState:
     webhook: Webhook
     log: NotificationLog = field(default_factory=dict)
-    not_before: float = 0.0  # by the event loop's clock
+    not_before: float = 0.0  # the earliest time of the next attempt, by the event loop's clock
     has_waited: bool = False
     failures: int = 0
     error: str = ""
@@ -88,7 +88,10 @@ class Notifier:
         tracker: IncidentTracker,
         clock: Callable[[], float],
     ) -> None:
-        """`urls` are by the name of their setting; `clock` returns unix seconds."""
+        """Create a receiver for each URL.
+
+        `urls` is keyed by the name of the setting that holds each URL. `clock` returns unix seconds.
+        """
         self._receivers = [_ReceiverState(Webhook(name, url)) for name, url in urls.items()]
         self._sender = sender
         self._tracker = tracker
@@ -110,7 +113,7 @@ class Notifier:
             receiver.log = merge_notification_logs(receiver.log, other.logs.get(receiver.webhook.digest, {}))
 
     def conditions(self) -> Iterator[Condition]:
-        """One condition for each receiver that keeps failing."""
+        """Yield one condition for each receiver that keeps failing."""
         for receiver in self._receivers:
             if receiver.failures >= FAILING_AFTER:
                 yield Condition(
@@ -142,16 +145,22 @@ class Notifier:
         if not self._due_notifications(receiver):
             receiver.reset()
             return
-        if receiver.webhook.digest in await self._sender.sync_sent_logs(self):
+
+        served_by_others = await self._sender.sync_sent_logs(self)
+        if receiver.webhook.digest in served_by_others:
             receiver.reset()
             receiver.not_before = time() + GROUP_WAIT_S
             return
+
+        # Plan again, because the other senders' logs may show that a message was already sent.
         for notification in self._due_notifications(receiver):
             if not receiver.has_waited and (notification.kind == "trouble" or not self._sender.is_primary()):
-                receiver.has_waited, receiver.not_before = True, time() + GROUP_WAIT_S
+                receiver.has_waited = True
+                receiver.not_before = time() + GROUP_WAIT_S
                 return
             if not await self._deliver(receiver, notification):
-                receiver.not_before = time() + RETRY_S[min(receiver.failures, len(RETRY_S)) - 1]
+                retry_index = min(receiver.failures, len(RETRY_S)) - 1
+                receiver.not_before = time() + RETRY_S[retry_index]
                 return
             await self._sender.sync_sent_logs(self)
         receiver.reset()
@@ -162,7 +171,11 @@ class Notifier:
             return None if is_own else self._sender.notify_after_s(condition)
 
         log = receiver.log
-        due = [it for it in self._sender.announcements() if merge_notification_logs(log, it.entries) != log]
+        due = [
+            notification
+            for notification in self._sender.announcements()
+            if merge_notification_logs(log, notification.entries) != log
+        ]
         due += plan_notifications(self._clock(), self._tracker, log, delay_s)
         if not due and receiver.undelivered:
             return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]
@@ -178,7 +191,7 @@ class Notifier:
         if not receiver.failures:
             logger.warning("%s %s; retrying this message: %s", delivery.receiver, delivery.detail, notification.text)
             receiver.undelivered = notification.text
-        receiver.failures = receiver.failures + 1
+        receiver.failures += 1
         receiver.error = delivery.detail
         return False
 
@@ -191,7 +204,7 @@ class Notifier:
 def build_notify_service(
     urls: Mapping[str, str], sender: StandaloneSenderPolicy, registry: ConditionRegistry, clock: Callable[[], float]
 ) -> Service:
-    """A service that notifies about the conditions of a process that is not a node; the caller refreshes `registry`."""
+    """Build the notification service of a process that is not a node. The caller must refresh `registry`."""
     tracker = IncidentTracker()
     notifier = Notifier(urls, sender, tracker, clock)
     registry.add_source(notifier.conditions)

@@ -16,7 +16,7 @@ from p2p.transport.tls.contexts import create_client_context
 
 TIMEOUT_S = 10.0
 REASON_BYTES_MAX = 8192
-SECRET_CHARS_MIN = 6  # of a part of the URL; shorter ones, such as `api`, also occur in ordinary words
+SECRET_CHARS_MIN = 6  # shorter parts of the URL, such as `api`, are not masked: they occur in ordinary words
 SUCCESS = range(200, 300)
 
 
@@ -29,7 +29,7 @@ class Webhook:
         self._url = url
 
     async def post(self, payload: Mapping[str, object]) -> WebhookDeliveryResult:
-        """Make one attempt; redirects are not followed."""
+        """Post the payload once, without following redirects, and report the result."""
         delivered = False
         try:
             # aiohttp's default context would never see renewed CA certificates
@@ -40,7 +40,8 @@ class Webhook:
             ):
                 delivered = response.status in SUCCESS
                 detail = f"responded with status {response.status}"
-                if not delivered and (reason := await self._read_reason(response)):
+                reason = "" if delivered else await self._read_reason(response)
+                if reason:
                     detail += f": {reason}"
         except TimeoutError:
             detail = f"has not responded within {TIMEOUT_S:g} s"
@@ -53,7 +54,7 @@ class Webhook:
         return WebhookDeliveryResult(receiver=self.name, delivered=delivered, detail=detail)
 
     async def _read_reason(self, response: aiohttp.ClientResponse) -> str:
-        """The beginning of a refusal's body, as far as it arrives."""
+        """Read and redact the beginning of a refusal's body, as far as it arrives."""
         body = b""
         with suppress(aiohttp.ClientError, TimeoutError):
             while part := await response.content.read(REASON_BYTES_MAX - len(body)):
@@ -61,6 +62,6 @@ class Webhook:
         return self._redact(body.decode(errors="replace")).strip()
 
     def _redact(self, text: str) -> str:
-        """Error pages quote the URL, of which any part may be the secret."""
+        """Mask the URL and its parts. Error pages quote it, and any part may be the secret."""
         parts = [part for part in re.split("[/?&=:@#]", self._url) if len(part) >= SECRET_CHARS_MIN]
         return redact_text(text, [self._url, *parts, *map(unquote, parts)])

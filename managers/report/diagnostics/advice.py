@@ -19,7 +19,7 @@ from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
 
-ADVICE_MAX = 20  # rows in a response
+ADVICE_MAX = 20  # a response has at most this many rows
 MEMBER_ROW = "member"  # the kind of the rows for conditions that members forwarded
 
 MACHINES = RemedyButton(label="View machines", view="machines")
@@ -124,7 +124,7 @@ def _build_entries(status: NodeStatus, machines: Sequence[NodeRow]) -> list[Advi
 
 
 def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
-    """Machines that take jobs but are slowed down; the value is the games per hour that each fails to play."""
+    """Yield a condition for each machine that takes jobs but is slow. Its value is the lost games per hour."""
     for row in rows:
         if (cause := main_slowdown_cause(row)) is not None:
             yield Condition(
@@ -137,7 +137,7 @@ def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
 
 
 def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condition]:
-    """The conditions that get a row. NoCompute and NodeDown already say that machines accept no jobs."""
+    """Yield the conditions that get a row, without those that NoCompute or NodeDown already implies."""
     down = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
     has_compute = all(condition.type is not ConditionType.NO_COMPUTE for condition in conditions)
     for condition in conditions:
@@ -160,7 +160,7 @@ def _choose_style(condition: Condition) -> AdviceStyle:
 
 def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition], cost: str) -> AdviceRow:
     first = group[0]
-    style = _choose_style(group[0])
+    style = _choose_style(first)
     nodes = {condition.node for condition in group}
     games = {condition.game for condition in group}
     text, detail = _describe_condition(first) if len(group) == 1 else _describe_group(style, group)
@@ -177,7 +177,7 @@ def _build_advice_row(status: NodeStatus, row_id: str, group: Sequence[Condition
 
 
 def _describe_condition(condition: Condition) -> tuple[str, str]:
-    """The text of a row, which names the affected node, and the cause."""
+    """Return the text of a row, which names the affected node, and the cause."""
     node = condition.node
     message = condition.message
     if condition.type is ConditionType.CHAMPION_NOT_INSTALLED and not condition.forwarded:
@@ -193,26 +193,34 @@ def _describe_condition(condition: Condition) -> tuple[str, str]:
 
 
 def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str, str]:
+    """Return the text and the cause for a row of several conditions."""
     first = group[0]
     if not style.plural:
         text, detail = _describe_condition(first)
         names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
         others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
         if first.reason == "Overdue":  # a controller may know what the duty is waiting for
-            detail = as_sentence(next((it.detail for it in group if it.detail and it.game == first.game), ""))
+            details = (other.detail for other in group if other.detail and other.game == first.game)
+            detail = as_sentence(next(details, ""))
         return text, f"{detail} Also affected: {join_names(others)}." if others else detail
+
     games = join_names([condition.game for condition in group])
     count = upper_first(spell_number(len(group)))
     text = style.plural.format(count=count, node=first.node, games=games, work=upper_first(first.subject))
-    reasons = [f"{it.game or it.subject or it.node}: {it.detail}" if it.detail else it.message for it in group]
+    reasons = []
+    for condition in group:
+        name = condition.game or condition.subject or condition.node
+        reasons.append(f"{name}: {condition.detail}" if condition.detail else condition.message)
     return text, join_reasons(reasons)
 
 
 def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> RemedyButton | None:
-    """The button of a row, where it depends on more than the type."""
+    """Choose a button that depends on more than the type. None leaves the choice to the style."""
     first = group[0]
     efficiency = status.gpu_efficiency
-    match None if first.forwarded else first.type:
+    if first.forwarded:
+        return None
+    match first.type:
         case ConditionType.SERVICE_DOWN if len(group) == 1:
             path = f"/admin/daemons/{first.subject}/restart"
             return RemedyButton(label="Restart the service", method="POST", path=path, body={})
@@ -232,35 +240,39 @@ def _choose_action_button(status: NodeStatus, group: Sequence[Condition]) -> Rem
 def _estimate_lost_work(
     status: NodeStatus, machines: Sequence[NodeRow], group: Sequence[Condition]
 ) -> tuple[float, str]:
-    """The share of the cluster's work that a row costs (0: none, or unknown), and the cost as text."""
+    """Estimate the share of the cluster's work that a row costs, and describe the cost. An unknown share is 0."""
     first = group[0]
-    lost = sum(condition.value or 0.0 for condition in group)
-    total = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
+    if first.forwarded:
+        return 0.0, ""
+
+    efficiency = status.gpu_efficiency
+    lost_games = sum(condition.value or 0.0 for condition in group)
+    machine_count = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
     games = [game for game in status.games if any(game.game == condition.game for condition in group)]
     share = 0.0
     text = ""
-    match None if first.forwarded else first.type:
+    match first.type:
         case ConditionType.NODE_UNSCHEDULABLE | ConditionType.NODE_DOWN:
-            share = min(1.0, len(group) / total)
-            text = f"{len(group)} of {count_with_noun(max(total, len(group)), 'machine')}"
+            share = min(1.0, len(group) / machine_count)
+            text = f"{len(group)} of {count_with_noun(max(machine_count, len(group)), 'machine')}"
         case ConditionType.GPU_DEGRADED:
-            share = min(1.0, len(group) / total)
+            share = min(1.0, len(group) / machine_count)
         case ConditionType.NODE_SLOW:
-            share = lost / (sum(row.expected_per_h or 0.0 for row in machines) or 1.0)
-            text = f"{count_with_noun(round(lost), 'game')} per hour" if lost >= 1 else ""
-        case ConditionType.GPU_TIME_WASTED if (efficiency := status.gpu_efficiency) is not None:
+            share = lost_games / (sum(row.expected_per_h or 0.0 for row in machines) or 1.0)
+            text = f"{count_with_noun(round(lost_games), 'game')} per hour" if lost_games >= 1 else ""
+        case ConditionType.GPU_TIME_WASTED if efficiency is not None:
             share = 1 - efficiency.share
             text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
         case ConditionType.GAMES_UNAVAILABLE:
-            played = max(1, lost, *(game.games for game in games))
-            share = lost / played / max(1, len(status.games))
-            text = f"{lost:,.0f} of {played:,.0f} games"
+            played_games = max(1, lost_games, *(game.games for game in games))
+            share = lost_games / played_games / max(1, len(status.games))
+            text = f"{lost_games:,.0f} of {played_games:,.0f} games"
         case _ if _choose_style(first).level != "bad" or first.type is ConditionType.RESULTS_REJECTED:
-            pass
-        case _ if first.game:
+            pass  # no work has stopped
+        case _ if first.game:  # the work on these games has stopped
             share = sum(1 / len(status.games) if game.selfplay_share is None else game.selfplay_share for game in games)
             text = f"{100 * share:.0f} % of selfplay" if share else ""
-        case _:
+        case _:  # all work has stopped
             share = 1.0
             text = FIXED_COSTS.get(first.type, "")
     return share, text

@@ -21,24 +21,28 @@ GB = 1e9
 def find_gpu_conditions(
     state: ClusterState, now: float, gpus: Mapping[str, NodeGpus], machines: Mapping[str, MachineReport] | None = None
 ) -> Iterator[Condition]:
-    """The conditions about the GPUs that this node knows; `gpus` and `machines` are by node."""
+    """Yield the conditions of the GPUs that this node knows about. `gpus` and `machines` are keyed by node."""
     for node, machine in (machines or {}).items():
         for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
             yield _degraded_condition(node, f"device {index}", f"{node}: {row.text}")
+
+    # Find the work that has had enough time to get a GPU.
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
-    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))  # for any GPU
-    queued = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
-    running: dict[str | None, list[Job]] = {}
+    waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))
+    overdue_job = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
+    jobs_by_node: dict[str | None, list[Job]] = {}
     for job in jobs:
         if job.started_at is not None and now - job.started_at >= IDLE_S:
-            running.setdefault(job.node, []).append(job)
-    for node, known in gpus.items():
-        if known.astray:
-            yield _degraded_condition(node, "placement", f"{node}: {known.astray}")
+            jobs_by_node.setdefault(job.node, []).append(job)
+
+    for node, node_gpus in gpus.items():
+        if node_gpus.astray:
+            yield _degraded_condition(node, "placement", f"{node}: {node_gpus.astray}")
         member = state.members.get(node)
         if state.halt is None and member is not None and member.cores and not member.draining:
-            idle = [device for device in known.devices if not device.jobs and not device.trouble]
-            text = _describe_idle_gpus(node, idle, find_job_running_on_cpu(running.get(node, ()), known), queued)
+            idle = [device for device in node_gpus.devices if not device.jobs and not device.trouble]
+            cpu_job = find_job_running_on_cpu(jobs_by_node.get(node, ()), node_gpus)
+            text = _describe_idle_gpus(node, idle, cpu_job, overdue_job)
             if text:
                 yield _degraded_condition(node, "idle", text)
 
@@ -49,7 +53,7 @@ def _degraded_condition(node: str, subject: str, message: str) -> Condition:
 
 
 def describe_gpu(gpu: GpuReport) -> str:
-    """A short text about a GPU; figures that its driver does not give are "unknown"."""
+    """Describe a GPU in one line. Figures that its driver does not give are shown as "unknown"."""
     if gpu.trouble:
         return f"GPU {gpu.index} {gpu.name}: {gpu.trouble}"
     busy = "load unknown" if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} % busy"
@@ -60,25 +64,28 @@ def describe_gpu(gpu: GpuReport) -> str:
 
 
 def find_job_running_on_cpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
-    """The first of a node's running jobs that has no GPU, so that its net computes on cores; None if all have one."""
+    """Return the first of a node's running jobs that was granted no GPU, or None if all have one."""
     granted = {name for device in gpus.devices for name in device.jobs}
     return next((job for job in running if job.id not in granted), None)
 
 
 def queue_wait_s(job: Job, now: float) -> float:
-    """How long a queued job has been ready to start."""
+    """Return how long a queued job has been ready to start."""
     return now - max(job.queued_at, job.not_before)
 
 
 def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, queued: Job | None) -> str:
-    """The text of a condition about a node's idle GPUs; "" when no work waits for them."""
+    """Describe a node's idle GPUs and the likely cause. The text is empty if no work is waiting for them."""
     job = cpu_job or queued
     if job is None or not idle:
         return ""
+
     names = ", ".join(str(device.index) for device in idle)
     activity = "is running on CPU cores there" if job is cpu_job else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
-    if all(it.memory_free_bytes is not None for it in idle) and free_bytes < required_gpu_bytes(job.process_kind):
+    if all(device.memory_free_bytes is not None for device in idle) and free_bytes < required_gpu_bytes(
+        job.process_kind
+    ):
         reason = (
             f"only {free_bytes / GB:.1f} GB of its memory is free: stop other programs that use it (nvidia-smi "
             "lists them)"

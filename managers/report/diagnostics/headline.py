@@ -27,19 +27,19 @@ HeadlineRule = Callable[[NodeStatus, Sequence[AdviceEntry]], Headline | None]
 
 
 def choose_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline:
-    """The headline of a status; `problems` are its advice, the most costly first."""
+    """Choose the headline of a status. `problems` is its advice, the most costly first."""
     status = status.model_copy(update={"games": unpaused_games(status) or status.games})
     headlines = (rule(status, problems) for rule in RULES.values())
-    return next(it for it in headlines if it is not None)
+    return next(headline for headline in headlines if headline is not None)
 
 
 def format_elo(champion: ChampionStatus) -> str:
-    """The Elo of a champion with its 95 % margin."""
+    """Format the Elo of a champion with its 95 % margin."""
     return "not rated yet" if champion.elo is None else f"Elo {format_champion_elo(champion)}"
 
 
 def describe_new_champion(game: str, champion: ChampionStatus) -> str:
-    """The sentence about a promotion."""
+    """Return the sentence that announces a promotion."""
     return f"{game} has a new champion: {describe_strength(champion)}."
 
 
@@ -47,7 +47,7 @@ def describe_new_champion(game: str, champion: ChampionStatus) -> str:
 
 
 def _headline_rule_for_problem(kind: str) -> HeadlineRule:
-    """The rule for a problem that is the headline wherever it is in the advice."""
+    """Make a rule under which a problem of this kind is the headline, whatever its rank in the advice."""
 
     def rule(_status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
         problem = next((entry.row for entry in problems if entry.kind == kind), None)
@@ -71,11 +71,11 @@ def _rollback_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> 
 
 
 def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
-    """What keeps all configurations from getting stronger, and does not end by itself; named before hours are lost.
+    """Name a lasting problem that keeps all games from improving, before hours are lost.
 
-    A promotion may wait for a file of another node for some seconds, so that is not among it.
+    A stuck promotion does not count, because it may only be waiting a few seconds for another node's file.
     """
-    games = {it.game for it in status.games}
+    games = {row.game for row in status.games}
     stuck = {(wait.subject, wait.game) for wait in own_conditions(status, ConditionType.WORK_STUCK)}
     stalled = {(condition.type, condition.game) for condition in status.conditions if not condition.forwarded}
     stopped_work = {
@@ -104,28 +104,38 @@ def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> He
 
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
-    """Which games improved recently, if several are trained."""
-    new = [game for game, champion in _champions_newest_first(status) if _has_improved_recently(champion, status.at)]
-    if len(status.games) < 2 or not new:
+    """Say which games improved recently, if several are trained."""
+    champions = _champions_newest_first(status)
+    improved_games = [game for game, champion in champions if _has_improved_recently(champion, status.at)]
+    if len(status.games) < 2 or not improved_games:
         return None
-    old = [(game, champion) for game, champion in _champions_newest_first(status) if game not in new]
-    parts = [f"{join_names([game for game, _ in old])} {'has' if len(old) == 1 else 'have'} not"] if old else []
-    if len(old) == 1:
-        parts[0] += f" {text_format.format_since(plateau_start(old[0][1]), status.at)}"
-    first = [it.game for it in status.games if it.champion is None]
-    parts += [f"{join_names(first)} {'has' if len(first) == 1 else 'have'} no champion yet"] if first else []
-    game, newest = _champions_newest_first(status)[0]
+
+    parts = []
+    unimproved = [(game, champion) for game, champion in champions if game not in improved_games]
+    if len(unimproved) == 1:
+        game, champion = unimproved[0]
+        parts.append(f"{game} has not {text_format.format_since(plateau_start(champion), status.at)}")
+    elif unimproved:
+        parts.append(f"{join_names([game for game, _ in unimproved])} have not")
+
+    games_without_champion = [row.game for row in status.games if row.champion is None]
+    if games_without_champion:
+        verb = "has" if len(games_without_champion) == 1 else "have"
+        parts.append(f"{join_names(games_without_champion)} {verb} no champion yet")
+
+    game, newest = champions[0]
     if newest.vs_bundled is not None:
         parts.append(f"Latest champion: {game} {describe_strength(newest)}")
-    text = f"{join_names(new)} improved in the last {format_duration(RECENT_S)}."
+    text = f"{join_names(improved_games)} improved in the last {format_duration(RECENT_S)}."
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 
 def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
-    """The latest champion: of the only game, or of several of which none improved recently."""
+    """Describe the latest champion, if there is only one game or no game has improved recently."""
     champions = _champions_newest_first(status)
     if not champions:
         return None
+
     game, champion = champions[0]
     age_s = status.at - champion.since
     distribution = status.model_distribution.get(champion.sha256)
@@ -134,30 +144,40 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> 
     if distribution is not None:
         installed = len(distribution.nodes)
         parts.append(f"on {installed} of {count_with_noun(installed + len(distribution.missing), 'machine')}")
+
     level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
     latest = ", ".join(parts)
     if len(status.games) == 1:
         return Headline(id="training", level=level, text=f"Training {game}: champion {latest}.")
-    text = f"Training {join_names([it.game for it in status.games])}."
+    text = f"Training {join_names([row.game for row in status.games])}."
     return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
 
 
 def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline:
-    """What happens before there is a champion, in the configuration that is nearest to one."""
-    nearest = max(status.games, key=lambda it: (0, 0.0) if it.step is None else (it.step.number, it.step.share or 0.0))
-    now = "" if nearest.step is None else f" {text_format.add_period(nearest.step.text)}"
-    text = f"No champion yet for {nearest.game}.{now}"
+    """Describe the progress of the game that is nearest to its first champion."""
+    nearest = max(status.games, key=_progress_to_champion)
+    step_text = "" if nearest.step is None else f" {text_format.add_period(nearest.step.text)}"
+    text = f"No champion yet for {nearest.game}.{step_text}"
     return Headline(id="beginning", level="quiet", text=text, second=_first_champion_eta(nearest))
 
 
+def _progress_to_champion(game: GameStatus) -> tuple[int, float]:
+    return (0, 0.0) if game.step is None else (game.step.number, game.step.share or 0.0)
+
+
 def _first_champion_eta(game: GameStatus) -> str:
-    """When the first champion is expected; until that is known, when the next step is."""
-    verdict = next((it for it in game.milestones if it.what == "verdict"), None)
+    """Say when the first champion is expected or, until that is known, the next milestone."""
+    verdict = next((milestone for milestone in game.milestones if milestone.what == "verdict"), None)
     if verdict is not None and verdict.in_s_low is not None and verdict.in_s_high is not None:
-        low_s, high_s = (MINUTE_S * round(it / MINUTE_S) for it in (verdict.in_s_low, verdict.in_s_high))  # as its text
+        # Round to minutes, as the milestone's own text does.
+        low_s, high_s = (MINUTE_S * round(seconds / MINUTE_S) for seconds in (verdict.in_s_low, verdict.in_s_high))
         return f"The first champion is expected {text_format.format_eta_range(low_s, high_s)}."
-    known = next((it for it in game.milestones if it.in_s is not None), None)
-    return "It is too early to say when the first champion will be ready." if known is None else as_sentence(known.text)
+    upcoming = next((milestone for milestone in game.milestones if milestone.in_s is not None), None)
+    return (
+        "It is too early to say when the first champion will be ready."
+        if upcoming is None
+        else as_sentence(upcoming.text)
+    )
 
 
 RULES: Mapping[str, HeadlineRule] = MappingProxyType(
@@ -178,8 +198,8 @@ RULES: Mapping[str, HeadlineRule] = MappingProxyType(
 
 
 def _champions_newest_first(status: NodeStatus) -> list[tuple[str, ChampionStatus]]:
-    champions = [(it.game, it.champion) for it in status.games if it.champion is not None]
-    return sorted(champions, key=lambda it: -it[1].since)
+    champions = [(row.game, row.champion) for row in status.games if row.champion is not None]
+    return sorted(champions, key=lambda pair: -pair[1].since)
 
 
 def _latest_condition(status: NodeStatus, condition_type: ConditionType) -> Condition | None:
@@ -198,13 +218,14 @@ def _has_improved_recently(champion: ChampionStatus, now: float) -> bool:
 
 
 def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceEntry]) -> str:
-    """The likeliest cause of a plateau: the most costly problem, else the verdict on the latest candidate."""
+    """Give the likeliest cause of a plateau: the most costly problem, or else the verdict on the latest candidate."""
     if problems:
         return f"{problems[0].row.text} {problems[0].row.why}".strip()
     for game, champion in _champions_newest_first(status):
         if champion.kind == "manual" and champion.since > plateau_start(champion):
             return f"The champion of {game} was promoted without a gauntlet, and no rating shows a gain."
-    latest = max((it for it in status.games if it.candidates), key=lambda it: it.candidates[0].at, default=None)
+    games_with_candidates = (row for row in status.games if row.candidates)
+    latest = max(games_with_candidates, key=lambda row: row.candidates[0].at, default=None)
     if latest is None or not latest.candidates[0].reason:
         return "No cause was found."
     return f"The latest candidate of {latest.game}: {text_format.add_period(latest.candidates[0].reason)}"

@@ -14,11 +14,11 @@ from managers.report.text_format import NAMES_MAX, add_period, as_sentence, join
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionKey, ConditionType
 from managers.runtime.duties import DutyStatus
 
-DEBOUNCE_S = 5.0  # for which a condition must hold, or be gone
+DEBOUNCE_S = 5.0  # a condition must hold this long to open an incident, and be gone this long to close it
 QUIET_START_S = 15.0  # no incident opens until this long after a starting or waking node has found its quorum
-QUORUM_WAIT_S = 60.0  # after which the missing quorum itself is an incident
-OUTAGES_KNOWN_S = 50.0  # after a start, by when a persisting outage is detected again
-ALL_KNOWN_S = 150.0  # the same for other conditions, and after a change of leader
+QUORUM_WAIT_S = 60.0  # this long after a start, a missing quorum is itself an incident
+OUTAGES_KNOWN_S = 50.0  # an outage that persists is detected again within this time after a start
+ALL_KNOWN_S = 150.0  # any other condition is detected again within this time after a start or a change of leader
 STALE_S = 10.0  # after a change of leader, conditions may still come from the previous status
 CONFIRMED_MAX = 20_000
 
@@ -50,36 +50,49 @@ class IncidentTracker:
     def __init__(self) -> None:
         self.open: dict[ConditionKey, Condition] = {}
         self.observer = TrackerContext()
-        self._now = self._awake_since = self._role_since = -math.inf
+        self._now = -math.inf
+        self._awake_since = -math.inf
+        self._role_since = -math.inf  # when this process last woke up, or gained or lost the leadership
         self._quiet_until = math.inf
         self._first_seen: dict[ConditionKey, float] = {}
         self._last_seen: dict[ConditionKey, float] = {}
-        self._confirmed: dict[ConditionKey, None] = {}  # seen in the present role, so their absence is meaningful
+        # An ordered set of the conditions seen in the present role, whose absence therefore proves that they have
+        # ended.
+        self._confirmed: dict[ConditionKey, None] = {}
 
     def update(self, now: float, conditions: Iterable[Condition], observer: TrackerContext) -> list[IncidentChange]:
         """Take the conditions that hold now, and return what has changed."""
         self._advance_time(now, observer)
+
+        # Open an incident for each condition that has lasted.
         changes = []
         for key, condition in {condition.key: condition for condition in conditions}.items():
             self._last_seen[key] = now
             if now - self._role_since >= STALE_S:
                 self._confirmed[key] = None
-            if now - self._first_seen.setdefault(key, now) >= DEBOUNCE_S and not self._is_in_grace_period(condition):
+            first_seen_at = self._first_seen.setdefault(key, now)
+            if now - first_seen_at >= DEBOUNCE_S and not self._is_in_grace_period(condition):
                 if key not in self.open or self.open[key].severity is not condition.severity:
                     changes.append(IncidentChange("raised", condition))
                 self.open[key] = condition
+
+        # Forget conditions that have stayed away, and close the incidents whose outcome is known.
         for key in [key for key, seen_at in self._last_seen.items() if now - seen_at >= DEBOUNCE_S]:
             del self._first_seen[key], self._last_seen[key]
-        outcomes = {key: outcome for key in self.open if (outcome := self.resolution(key)) is not None}
-        return changes + [IncidentChange(outcome, self.open.pop(key)) for key, outcome in outcomes.items()]
+        for key in list(self.open):
+            outcome = self.resolution(key)
+            if outcome is not None:
+                changes.append(IncidentChange(outcome, self.open.pop(key)))
+        return changes
 
     def active_duration_s(self, key: ConditionKey) -> float:
-        """For how long a condition has held while this process was awake; 0 if it does not hold now."""
+        """Return how long a condition has held while this process was awake, or 0 if it does not hold now."""
         return self._now - self._first_seen[key] if self._last_seen.get(key) == self._now else 0.0
 
     def resolution(self, key: ConditionKey) -> ChangeKind | None:
-        """How an incident has ended; None if it persists, or if this process cannot tell yet."""
-        (kind, node, *_), observer = key, self.observer
+        """Return how an incident has ended, or None if it persists or this process cannot tell yet."""
+        kind, node, _game, _subject = key
+        observer = self.observer
         if key in self._last_seen or node in observer.unreachable:
             return None
         if node and observer.members is not None and node not in observer.members:
@@ -89,12 +102,16 @@ class IncidentTracker:
         return "resolved" if key in self._confirmed else self._inherited_resolution(key)
 
     def _inherited_resolution(self, key: ConditionKey) -> ChangeKind | None:
-        """The outcome of an incident from an earlier run or another leader, which this process has not seen itself."""
+        """Decide the outcome of an incident that only an earlier run or another leader has seen."""
         kind, node, game, subject = key
         observer = self.observer
-        for duty in observer.duties if node in {"", observer.node} else ():
-            if (duty.name, duty.game) == (subject, game) and duty.state != "idle":  # its deadline has started anew
+        own_duties = observer.duties if node in {"", observer.node} else ()
+        for duty in own_duties:
+            # The duty's deadline has restarted, so only a success proves that the problem is over.
+            if (duty.name, duty.game) == (subject, game) and duty.state != "idle":
                 return "resolved" if (duty.last_success_at or 0.0) >= self._role_since - STALE_S else None
+
+        # Other problems are over if they were not detected again in time.
         if kind in OUTAGE_TYPES or node == observer.node:
             known_s = OUTAGES_KNOWN_S if kind in OUTAGE_TYPES else ALL_KNOWN_S
             return "resolved" if self._now - self._awake_since >= known_s else None
@@ -125,7 +142,7 @@ class IncidentTracker:
 
 
 def _describe_condition(condition: Condition) -> str:
-    """The message of a condition as a sentence that names its node."""
+    """Turn the message of a condition into a sentence that names its node."""
     node = condition.node
     message = condition.message
     if not node:
@@ -134,7 +151,7 @@ def _describe_condition(condition: Condition) -> str:
 
 
 def describe_opened_incidents(conditions: Sequence[Condition]) -> str:
-    """One text for any number of conditions of one type, with the remedy of the first."""
+    """Describe new incidents of one type in one text, with the remedy of the first."""
     first = conditions[0]
     if first.type is ConditionType.NODE_DOWN and len(conditions) > 1:
         text = f"{len(conditions):,} machines are down: {join_names([condition.node for condition in conditions])}."
@@ -144,7 +161,7 @@ def describe_opened_incidents(conditions: Sequence[Condition]) -> str:
 
 
 def describe_closed_incidents(change: ChangeKind, conditions: Sequence[Condition]) -> str:
-    """One text for any number of conditions of one type that have ended in the same way."""
+    """Describe in one text the incidents of one type that have ended in the same way."""
     nodes = list(dict.fromkeys(condition.node for condition in conditions))
     subject = f"{join_names(nodes)} {'is' if len(nodes) == 1 else 'are'}"
     if change == "handed_over":
@@ -157,7 +174,7 @@ def describe_closed_incidents(change: ChangeKind, conditions: Sequence[Condition
 
 
 def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKind, str]]:
-    """One text for each kind of change and type of condition."""
+    """Write one text for each combination of a kind of change and a type of condition."""
     groups: dict[tuple[ChangeKind, ConditionType], list[Condition]] = {}
     for change, condition in changes:
         groups.setdefault((change, condition.type), []).append(condition)
@@ -169,7 +186,10 @@ def summarize_changes(changes: Iterable[IncidentChange]) -> list[tuple[ChangeKin
 
 def _summarize_conditions(conditions: Sequence[Condition], *, with_details: bool = False) -> str:
     shown = conditions if len(conditions) <= NAMES_MAX else conditions[:1]
-    texts = [f"{_describe_condition(it)} {as_sentence(it.detail) if with_details else ''}" for it in shown]
+    texts = [
+        f"{_describe_condition(condition)} {as_sentence(condition.detail) if with_details else ''}"
+        for condition in shown
+    ]
     if len(shown) < len(conditions):
         texts.append(f"There are {len(conditions) - 1:,} similar problems.")
     return " ".join(text.strip() for text in texts)

@@ -14,8 +14,8 @@ from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.printable_line import one_line
 from managers.state.records.base import Name, StateRecord, Time
 
-NOTIFY_AFTER_S = 45.0  # for which a condition must hold; with the sender's group wait, about a minute
-BURST = 4  # messages about one type of condition within WINDOW_S, after which they are THROTTLED_S apart
+NOTIFY_AFTER_S = 45.0  # a condition must hold this long to be sent; the sender's group wait makes it about a minute
+BURST = 4  # after this many messages about one type within WINDOW_S, further ones are THROTTLED_S apart
 WINDOW_S = 6 * 3600.0
 THROTTLED_S = 1800.0
 TEXT_MAX = 2000  # characters; chat services refuse long messages
@@ -23,7 +23,8 @@ TOPICS_MAX = 500
 UNLOGGED = {"detail": "", "remedy": ""}  # a resolution does not repeat these
 
 NotificationKind = Literal["trouble", "champion", "test"]
-Delay = Callable[[Condition], float | None]  # for how long a condition must hold; None: it is never sent
+# Returns how long a condition must hold before it is sent, or None to never send it.
+Delay = Callable[[Condition], float | None]
 
 
 class NotificationLogEntry(StateRecord):
@@ -33,7 +34,7 @@ class NotificationLogEntry(StateRecord):
 
     at: Time = 0.0  # of two entries, the later one wins
     firing: tuple[Condition, ...] = ()
-    sent_at: tuple[Time, ...] = ()  # the latest BURST messages
+    sent_at: tuple[Time, ...] = ()  # the times of the latest BURST messages
 
 
 NotificationLog = Annotated[dict[Name, NotificationLogEntry], Field(max_length=TOPICS_MAX)]  # by topic
@@ -48,17 +49,19 @@ class Notification(NamedTuple):
 
 
 def merge_notification_logs(own: NotificationLog, other: NotificationLog) -> NotificationLog:
-    """The later entry of each topic."""
+    """Merge two logs, keeping the later entry of each topic."""
     return own | {topic: entry for topic, entry in other.items() if topic not in own or entry.at > own[topic].at}
 
 
 def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay) -> list[Notification]:
-    """At most one message with all new incidents, and one with all resolved ones, to be sent in this order."""
+    """Return the messages that are due, in order: one for all new incidents, then one for all resolved ones."""
     notifications = []
     raised = _find_unsent_incidents(now, tracker, log, delay)
-    for changes in (raised, list(_find_resolved_incidents(now, tracker, log))):
+    resolved = list(_find_resolved_incidents(now, tracker, log))
+    for changes in (raised, resolved):
         if changes:
-            text = one_line(" ".join(dict.fromkeys(text for _, text in summarize_changes(changes))), TEXT_MAX)
+            unique_summaries = dict.fromkeys(summary for _, summary in summarize_changes(changes))
+            text = one_line(" ".join(unique_summaries), TEXT_MAX)
             entries = _build_log_entries(now, log, changes)
             notifications.append(Notification("trouble", text, entries))
             log = log | entries
@@ -68,7 +71,10 @@ def plan_notifications(now: float, tracker: IncidentTracker, log: NotificationLo
 def _find_unsent_incidents(
     now: float, tracker: IncidentTracker, log: NotificationLog, delay: Delay
 ) -> list[IncidentChange]:
-    """Once one incident is due, younger ones join its message: they often have the same cause."""
+    """Return the incidents that the receiver does not know of, provided that at least one is due.
+
+    Younger incidents join the message of a due one, because they often have the same cause.
+    """
     notified = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
     unsent = []
     is_due = False
@@ -85,11 +91,12 @@ def _find_unsent_incidents(
 
 def _find_resolved_incidents(now: float, tracker: IncidentTracker, log: NotificationLog) -> Iterator[IncidentChange]:
     for entry in log.values():
-        closed = [
-            IncidentChange(outcome, condition)
-            for condition in entry.firing
-            if (outcome := tracker.resolution(condition.key)) is not None and outcome != "handed_over"
-        ]
+        closed = []
+        for condition in entry.firing:
+            outcome = tracker.resolution(condition.key)
+            if outcome is not None and outcome != "handed_over":
+                closed.append(IncidentChange(outcome, condition))
+        # The all-clear for a topic is never throttled.
         if len(closed) == len(entry.firing) or not _is_throttled(now, entry):
             yield from closed
 
@@ -104,6 +111,7 @@ def _build_log_entries(now: float, log: NotificationLog, changes: Iterable[Incid
     by_topic: dict[str, list[IncidentChange]] = {}
     for change in changes:
         by_topic.setdefault(change.condition.type.value, []).append(change)
+
     entries = {}
     for topic, group in by_topic.items():
         previous = log.get(topic, NotificationLogEntry())

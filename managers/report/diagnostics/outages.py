@@ -14,9 +14,9 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import MEMBERS_MAX, Member, NodeTrustOrigin
 
-DOWN_AFTER_S = 10.0  # without contact; a live node refutes a suspicion sooner
-RESTART_S = 300.0  # for a node that was stopped cleanly, or that starts together with this one, to come back
-STARTUP_S = 30.0  # for the nodes of a starting cluster to find each other
+DOWN_AFTER_S = 10.0  # a node is down after this long without contact; a live node refutes a suspicion sooner
+RESTART_S = 300.0  # a node that was stopped cleanly, or starts together with this one, gets this long to come back
+STARTUP_S = 30.0  # the nodes of a starting cluster get this long to find each other
 SUSPENDED_S = 30.0  # a longer pause between two updates means that this machine was asleep
 MASS_FAILURE_MIN = 3  # fewer lost spot machines are normal, even in a small cluster
 
@@ -36,18 +36,20 @@ class MemberReachability:
 
     state: ClusterState
     reachable: Collection[str] = ()
-    unreachable: Collection[str] = ()  # just after a start, a member may be in neither
-    stopped: Collection[str] = ()  # announced their shutdown
-    paused: Collection[str] = ()  # by their owners, or because the provider is reclaiming the machine
-    unschedulable: Mapping[str, str] = field(default_factory=dict)  # why, by node
+    unreachable: Collection[str] = ()  # just after a start, a member may be neither reachable nor unreachable
+    stopped: Collection[str] = ()  # members that announced their shutdown
+    paused: Collection[str] = ()  # members that their owners paused, or whose machines are being reclaimed
+    unschedulable: Mapping[str, str] = field(default_factory=dict)  # why each node gets no jobs
     disconnected_voters: Collection[str] = ()  # without a Raft connection to this node
 
 
 class OutageDetector:
-    """Call `update` about once a second."""
+    """Turns the reachability of the members into outage conditions. Call `update` about once a second."""
 
     def __init__(self) -> None:
-        self._updated_at = self._awake_since = self._restarting_at = -math.inf
+        self._updated_at = -math.inf
+        self._awake_since = -math.inf
+        self._restarting_at = -math.inf
         self._contacts_valid_at = -math.inf  # after a sleep, gossip needs time to notice who is gone
         self._lost_at: dict[str, float] = {}
         self._contacted: set[str] = set()
@@ -58,26 +60,33 @@ class OutageDetector:
         return self._updated_at - self._restarting_at < STARTUP_S
 
     def update(self, now: float, view: MemberReachability) -> list[Condition]:
-        """The conditions that hold now."""
+        """Record who is reachable, and return the conditions that hold now."""
+        # After a start or a sleep, nothing is known about the others.
         if now - self._updated_at > SUSPENDED_S:
             self._contacts_valid_at = now if self._updated_at == -math.inf else now + STARTUP_S
-            self._awake_since, self._lost_at, self._contacted = now, {}, set()
+            self._awake_since = now
+            self._lost_at = {}
+            self._contacted = set()
         self._updated_at = now
+
+        # Find the members that have been out of contact for a while, and the likely reason.
         members = view.state.members
         if now >= self._contacts_valid_at:
             self._contacted = {*self._contacted, *view.reachable} & members.keys()
         lost = {*view.unreachable, *view.disconnected_voters} & members.keys()
         self._lost_at = {node: self._lost_at.get(node, now) for node in sorted(lost)}
-        absent = {
+        absences = {
             node: self._classify_absence(members[node], view, now - lost_at)
             for node, lost_at in self._lost_at.items()
             if now - lost_at >= DOWN_AFTER_S
         }
-        absent = _escalate_mass_failure(view.state, absent)
-        if AbsenceReason.RESTARTING in absent.values():
+        absences = _escalate_mass_failure(view.state, absences)
+        if AbsenceReason.RESTARTING in absences.values():
             self._restarting_at = now
-        down = {node: absence for node, absence in absent.items() if node in view.unreachable}
-        conditions = [*_check_quorum(view.state, absent)]
+
+        # A voter that has lost only its Raft connection counts against the quorum, but is not down.
+        down = {node: absence for node, absence in absences.items() if node in view.unreachable}
+        conditions = [*_check_quorum(view.state, absences)]
         if now - self._awake_since >= STARTUP_S:
             conditions += _detect_no_workers(view, down)
         return conditions + [
@@ -102,9 +111,10 @@ def _is_ephemeral(member: Member) -> bool:
 
 
 def _escalate_mass_failure(state: ClusterState, absent: dict[str, AbsenceReason]) -> dict[str, AbsenceReason]:
-    """Spot machines come and go, but not half of them at once."""
+    """Treat preempted machines as unreachable if at least half of the spot and guest machines are gone at once."""
     preempted = [node for node, absence in absent.items() if absence is AbsenceReason.PREEMPTED]
-    if len(preempted) < MASS_FAILURE_MIN or 2 * len(preempted) < sum(map(_is_ephemeral, state.members.values())):
+    ephemeral_count = sum(map(_is_ephemeral, state.members.values()))
+    if len(preempted) < MASS_FAILURE_MIN or 2 * len(preempted) < ephemeral_count:
         return absent
     return absent | dict.fromkeys(preempted, AbsenceReason.UNREACHABLE)
 
@@ -135,32 +145,37 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> I
     majority = len(voters) // 2 + 1
     if not missing or responding > majority:
         return
-    count = f"{responding} of {len(voters)} voters responding"
+
+    count_text = f"{responding} of {len(voters)} voters responding"
     remedy = f"Restart {join_names(missing)}"
     if responding < majority:
         yield Condition(
             type=ConditionType.QUORUM_LOST,
             reason="VotersDown",
             severity=Severity.CRITICAL,
-            message=f"No majority: {count}." if len(voters) > 1 else "No majority: the only voter is not responding.",
+            message=f"No majority: {count_text}."
+            if len(voters) > 1
+            else "No majority: the only voter is not responding.",
             detail="Selfplay continues, but no net can be promoted.",
             remedy=f"{remedy}, or fix the connection to this node.",
         )
         return
+
     is_expected = all(absent[node] in {AbsenceReason.PLANNED, AbsenceReason.RESTARTING} for node in missing)
     yield Condition(
         type=ConditionType.QUORUM_AT_RISK,
         reason="VotersDown",
         severity=Severity.INFO if is_expected else Severity.WARNING,
-        message=f"The quorum is at risk: {count}.",
+        message=f"The quorum is at risk: {count_text}.",
         detail="One more failure will stop training and promotions.",
         remedy=f"{remedy} before you stop any other voter.",
     )
 
 
 def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
+    """Yield NoCompute, with the likeliest cause, unless some member accepts jobs."""
     state = view.state
-    failed = {}
+    failure_causes = {}
     workers = [member for member in state.members.values() if member.cores]
     for member in workers:
         node = member.node
@@ -168,11 +183,12 @@ def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReaso
             continue
         if node not in down and node not in view.unschedulable:
             return
-        failed[node] = "down" if node in down else view.unschedulable[node]
-    if failed:
+        failure_causes[node] = "down" if node in down else view.unschedulable[node]
+
+    if failure_causes:
         reason = "WorkersFailed"
         severity = Severity.CRITICAL
-        remedy = f"Check {join_names([f'{node} ({cause})' for node, cause in failed.items()])}."
+        remedy = f"Check {join_names([f'{node} ({cause})' for node, cause in failure_causes.items()])}."
     elif workers:
         reason = "Drained"
         severity = Severity.INFO

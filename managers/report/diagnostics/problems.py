@@ -17,11 +17,11 @@ from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
 
-RECENT_S = 6 * 3600.0  # in which something should have got stronger
+RECENT_S = 6 * 3600.0  # this long without a measured gain is a plateau
 LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
 FAILING_GRACE_S = 30.0  # during an election, no node can save the state
-STARTUP_GRACE_S = 90.0  # for the other voters to start
-REASONS_MAX = 3  # that one line gives for several similar problems
+STARTUP_GRACE_S = 90.0  # the other voters get this long to start
+REASONS_MAX = 3  # a line about several similar problems gives at most this many reasons
 SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
 SEE_JOBS = "See `ringrift-p2p jobs` for details."
 PLATEAU_REMEDY = "Add machines, or train a larger net."
@@ -66,12 +66,12 @@ def own_conditions(status: NodeStatus, condition_type: ConditionType) -> list[Co
 
 
 def unpaused_games(status: NodeStatus) -> tuple[GameStatus, ...]:
-    """The games that are expected to improve."""
+    """Return the games that are expected to improve."""
     return tuple(game for game in status.games if not game.paused)
 
 
 def count_live_voters(status: NodeStatus) -> int:
-    """How many voters respond, as far as this node knows."""
+    """Count the voters that respond, as far as this node knows."""
     return len(set(status.voters) - set(status.missing_voters))
 
 
@@ -81,36 +81,40 @@ def has_majority(status: NodeStatus) -> bool:
 
 
 def cluster_up_since(status: NodeStatus) -> float:
-    """When the oldest session of the nodes that are alive began: since then the cluster has worked."""
-    sessions = [it.session / 1000 for it in status.peers if it.alive and it.session >= CLOCK_SESSION_MIN]
+    """Return since when the cluster has been working: the start of the oldest session of a live node."""
+    # A session number is normally the start time in milliseconds.
+    sessions = [peer.session / 1000 for peer in status.peers if peer.alive and peer.session >= CLOCK_SESSION_MIN]
     return min([status.at - status.uptime_s, *sessions])
 
 
 def champion_label(champion: ChampionStatus) -> str:
-    """A champion by its version, or by its digest if it has none."""
+    """Name a champion by its version, or by its digest if it has none."""
     return f"v{champion.version}" if champion.version else short_digest(champion.sha256)
 
 
 def plateau_start(champion: ChampionStatus) -> float:
-    """Since when a game has had no measured gain."""
+    """Return the time since which a game has had no measured gain."""
     return champion.plateau_since or champion.since
 
 
 def unschedulable_nodes(status: NodeStatus) -> dict[str, str]:
-    """Machines that get no jobs, and why, unless their owners want it so."""
+    """Return why machines get no jobs, by node. Machines that were paused on purpose are left out."""
     return {condition.node: condition.detail for condition in _check_unschedulable(status)}
 
 
 def has_schedulable_workers(status: NodeStatus) -> bool:
-    """Whether any machine with cores for jobs takes some; a status lists unhealthy ones first, and not all others."""
+    """Return whether any machine with cores accepts jobs."""
     if status.self.cores and not status.self.unfit:
         return True
-    alive = [it for it in status.peers if it.alive]
-    return len(alive) < status.alive_peer_count or any(it.cores and not it.unfit and not it.draining for it in alive)
+    alive = [peer for peer in status.peers if peer.alive]
+    # A status lists unhealthy peers first, so peers that did not fit into it are taken to be healthy.
+    return len(alive) < status.alive_peer_count or any(
+        peer.cores and not peer.unfit and not peer.draining for peer in alive
+    )
 
 
 def join_reasons(texts: Sequence[str]) -> str:
-    """The first few of several reasons."""
+    """Join the first few reasons into one sentence, and count the rest."""
     more = f"; and {len(texts) - REASONS_MAX} more" if len(texts) > REASONS_MAX else ""
     return add_period("; ".join(text.rstrip(".") for text in texts[:REASONS_MAX]) + more)
 
@@ -156,7 +160,8 @@ def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
     rows = [(peer.node_id, peer.unfit_reason, peer.unfit, peer.alive) for peer in status.peers if not peer.draining]
     rows.append((status.node_id, status.self.unfit_reason, status.self.unfit, True))
     for node, sent_reason, text, is_alive in rows:
-        if (text or not is_alive) and (reason := infer_reason_code(sent_reason, text)) not in INTENDED:
+        reason = infer_reason_code(sent_reason, text)
+        if (text or not is_alive) and reason not in INTENDED:
             yield Condition(
                 type=ConditionType.NODE_UNSCHEDULABLE,
                 reason=reason if is_alive else SILENT,
@@ -169,7 +174,8 @@ def _check_unschedulable(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _check_no_workers(status: NodeStatus) -> Iterator[Condition]:
-    if not has_schedulable_workers(status) and (reasons := _unschedulable_reasons(status)):
+    reasons = _unschedulable_reasons(status)
+    if reasons and not has_schedulable_workers(status):
         yield Condition(
             type=ConditionType.NO_COMPUTE,
             severity=Severity.INFO,
@@ -197,7 +203,8 @@ def _check_services(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _check_gpu_waste(status: NodeStatus) -> Iterator[Condition]:
-    if (efficiency := status.gpu_efficiency) is not None and efficiency.needs_attention:
+    efficiency = status.gpu_efficiency
+    if efficiency is not None and efficiency.needs_attention:
         yield Condition(
             type=ConditionType.GPU_TIME_WASTED, message=efficiency.text, detail=efficiency.why, remedy=efficiency.remedy
         )
@@ -273,10 +280,10 @@ def _check_no_net_baseline(status: NodeStatus) -> Iterator[Condition]:
 
 def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
     games = unpaused_games(status)
-    latest = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
+    improved_at = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
     stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
-    if status.at - latest >= RECENT_S and stalled:
-        when = format_since(latest, status.at)
+    if status.at - improved_at >= RECENT_S and stalled:
+        when = format_since(improved_at, status.at)
         names = join_names([game.game for game in stalled])
         message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
         remedy = "Fix any other condition first; otherwise add machines, or train a larger net."

@@ -22,10 +22,10 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import Member
 
-CLOCK_S = 60.0  # by which clocks may differ: nodes refuse calls of others that are further apart
-SLOW_S = 1.0  # round trip of a heartbeat from which on a machine loses time with every file and command
+CLOCK_S = 60.0  # nodes refuse calls from nodes whose clocks differ by more than this
+SLOW_S = 1.0  # with a longer heartbeat round trip, a machine loses time on every file and command
 IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
-IDLE_SHARE = 0.25  # of a machine's cores; fewer may be idle, because a free GPU has a core kept for it
+IDLE_SHARE = 0.25  # this share of a machine's cores may be idle, because a core is kept for each free GPU
 MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})  # reported with their figures
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
@@ -37,11 +37,11 @@ class SlowdownInputs:
     state: ClusterState
     seen: NodesSnapshot
     now: float
-    waits: Sequence[Condition] = ()  # of the deciders; only the leader has them
+    waits: Sequence[Condition] = ()  # what the deciders are waiting for; only the leader knows
 
 
 def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tuple[NodeRow, ...]:
-    """The rows of all members with their hardware, the expected games per hour and the causes of a slowdown."""
+    """Add to each member's row its hardware, its expected games per hour and the causes of any slowdown."""
     rows = tuple(rows)
     analyzer = SlowdownAnalyzer(inputs, {row.node_id for row in rows if row.alive})
     analyzed = []
@@ -56,17 +56,18 @@ class SlowdownAnalyzer:
     """Finds the causes of single machines; the constructor scans the jobs of the cluster once."""
 
     def __init__(self, inputs: SlowdownInputs, alive: Collection[str]) -> None:
-        """`alive` are the nodes whose latest reports are still valid."""
+        """Index the jobs and reports. Only the reports of the `alive` nodes are still valid."""
         state = inputs.state
         self._inputs = inputs
-        self._jobs: dict[str, list[Job]] = defaultdict(list)  # by node, those that it has now
+        self._jobs: dict[str, list[Job]] = defaultdict(list)  # the current jobs of each node
         self._queued = 0
         for job in state.jobs.active.values():
             if job.node is None:
                 self._queued += 1
             else:
                 self._jobs[job.node].append(job)
-        self._idle_since = {it.node: it.ended_at for it in state.jobs.finished.values() if it.node is not None}
+        self._idle_since = {job.node: job.ended_at for job in state.jobs.finished.values() if job.node is not None}
+
         machines = {node: machine for node, machine in inputs.seen.machines.items() if node in alive}
         self._colocated = find_oversubscribed_nodes(state.members, machines)
         self._callers: dict[str, list[tuple[str, str]]] = defaultdict(list)  # by node: who cannot call it, and why
@@ -76,14 +77,21 @@ class SlowdownAnalyzer:
         self.shares = {node: self._selfplay_core_share(member) for node, member in state.members.items()}
 
     def describe_hardware(self, row: NodeRow) -> str:
-        """A short description of a machine; comparable machines have the same one."""
+        """Describe a machine briefly. Comparable machines get the same description."""
         machine = self._inputs.seen.machines.get(row.node_id)
-        cores = f"{row.cores} core{'' if row.cores == 1 else 's'}" if row.cores else "no cores for jobs"
-        gpus = summarize_gpu_models(row.gpu_devices) or ([f"{row.gpus} GPUs"] if row.gpus else [])
-        return ", ".join([*([machine.processor] if machine is not None and machine.processor else []), cores, *gpus])
+        parts = []
+        if machine is not None and machine.processor:
+            parts.append(machine.processor)
+        noun = "core" if row.cores == 1 else "cores"
+        parts.append(f"{row.cores} {noun}" if row.cores else "no cores for jobs")
+        if gpu_models := summarize_gpu_models(row.gpu_devices):
+            parts += gpu_models
+        elif row.gpus:
+            parts.append(f"{row.gpus} GPUs")
+        return ", ".join(parts)
 
     def find_causes(self, row: NodeRow) -> Iterator[Condition]:
-        """Why a machine plays less than it should; what stops it altogether comes first."""
+        """Yield the reasons why a machine plays less than it should. Those that stop it altogether come first."""
         if not row.alive:
             yield self._no_contact_condition(row)
             return
@@ -93,39 +101,41 @@ class SlowdownAnalyzer:
             yield from self._idle_causes(row)
 
     def _selfplay_core_share(self, member: Member) -> float:
-        """The share of a machine's cores that may play: none in a drain, and not those with other jobs."""
+        """Return the share of a machine's cores that is available for selfplay. A draining machine has none."""
         if member.draining or not member.cores:
             return 0.0
-        others = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
-        return max(0.0, 1 - others / member.cores)
+        busy_cores = sum(job.cores for job in self._jobs[member.node] if job.kind != "selfplay")
+        return max(0.0, 1 - busy_cores / member.cores)
 
     def _no_contact_condition(self, row: NodeRow) -> Condition:
-        for_s = row.heard_ago_s
-        probed = self._inputs.seen.probed.get(row.node_id, "")
-        how = "no contact" if for_s is None else f"no contact for {format_duration(for_s)}"
+        silent_s = row.heard_ago_s
+        probe_result = self._inputs.seen.probed.get(row.node_id, "")
+        silence = "no contact" if silent_s is None else f"no contact for {format_duration(silent_s)}"
         return Condition(
             type=ConditionType.NODE_UNSCHEDULABLE,
             reason=unschedulable.SILENT,
-            message=f"{how}; {probed}" if probed else how,
-            value=for_s,
-            since=None if for_s is None else max(0.0, self._inputs.now - for_s),
+            message=f"{silence}; {probe_result}" if probe_result else silence,
+            value=silent_s,
+            since=None if silent_s is None else max(0.0, self._inputs.now - silent_s),
         )
 
     def _unschedulable_causes(self, row: NodeRow) -> Iterator[Condition]:
-        """Why a machine gets no jobs, whatever its free capacity."""
+        """Yield the reasons why a machine gets no jobs, whatever its free capacity."""
         reason = unschedulable.infer_reason_code(row.unfit_reason, row.unfit)
         colocated = self._colocated.get(row.node_id, ())
         machine = self._inputs.seen.machines.get(row.node_id)
         if reason and not (reason in MEASURED and machine is not None):
             yield Condition(type=ConditionType.NODE_UNSCHEDULABLE, reason=reason, message=row.unfit)
+
         if colocated and machine is not None and reason != unschedulable.DUPLICATE_KEY:
-            offered = row.cores + sum(it.cores for it in colocated)
-            others = join_names(sorted(it.node for it in colocated))
+            offered_cores = row.cores + sum(member.cores for member in colocated)
+            others = join_names(sorted(member.node for member in colocated))
             text = (
-                f"runs on the same machine as {others}: together they claim {offered} cores, but the machine has "
+                f"runs on the same machine as {others}: together they claim {offered_cores} cores, but the machine has "
                 f"{machine.cores}; stop one of them, or set node.cores"
             )
-            yield Condition(type=ConditionType.NODE_DUPLICATED, message=text, value=offered)
+            yield Condition(type=ConditionType.NODE_DUPLICATED, message=text, value=offered_cores)
+
         if row.clock_ahead_s is not None and abs(row.clock_ahead_s) > CLOCK_S:
             side = "ahead of" if row.clock_ahead_s > 0 else "behind"
             text = (
@@ -136,7 +146,9 @@ class SlowdownAnalyzer:
 
     def _self_reported_causes(self, row: NodeRow) -> Iterator[Condition]:
         machine = self._inputs.seen.machines.get(row.node_id)
-        for condition in () if machine is None else machine.lacks:
+        if machine is None:
+            return
+        for condition in machine.lacks:
             if condition.kind in CAUSE_KINDS.values():
                 yield condition.to_condition(self._inputs.now)
 
@@ -153,49 +165,55 @@ class SlowdownAnalyzer:
         now = self._inputs.now
         jobs = self._jobs.get(row.node_id, [])
         member = state.members[row.node_id]
-        idle = row.cores - sum(job.cores for job in jobs)
-        latest = [job.started_at or now for job in jobs]
-        since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *latest, 0.0)
-        if idle <= IDLE_SHARE * row.cores or now - since < IDLE_S:
+        idle_cores = row.cores - sum(job.cores for job in jobs)
+        start_times = [job.started_at or now for job in jobs]
+        since = max(self._idle_since.get(row.node_id) or 0.0, member.joined_at, *start_times, 0.0)
+        if idle_cores <= IDLE_SHARE * row.cores or now - since < IDLE_S:
             return
-        summary = f"{idle} of {count_with_noun(row.cores, 'core')} {'is' if idle == 1 else 'are'} idle"
+
+        summary = f"{idle_cores} of {count_with_noun(row.cores, 'core')} {'is' if idle_cores == 1 else 'are'} idle"
         reason = "NoJobs"
-        selfplay = next((it for it in self._inputs.waits if it.subject == "selfplay"), None)
+        selfplay_wait = next((wait for wait in self._inputs.waits if wait.subject == "selfplay"), None)
         if state.halt is not None:
             detail = f"the cluster was halted by {state.halt.by}: {state.halt.reason}"
             reason = ConditionType.HALTED.value
             since = state.halt.at
-        elif selfplay is not None:
-            detail = f"selfplay of {selfplay.game} is paused: {selfplay.message}"
+        elif selfplay_wait is not None:
+            detail = f"selfplay of {selfplay_wait.game} is paused: {selfplay_wait.message}"
         elif self._queued:
             detail = f"{count_with_noun(self._queued, 'job')} waiting, but none can run on this machine"
         else:
             detail = "the queue is empty"
         message = f"no work is available: {summary}; {detail}"
-        yield Condition(type=ConditionType.NODE_IDLE, message=message, value=idle, since=since, reason=reason)
+        yield Condition(type=ConditionType.NODE_IDLE, message=message, value=idle_cores, since=since, reason=reason)
 
 
 def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -> dict[str, float | None]:
-    """What each machine should play per hour; None where no other machine shows it.
+    """Estimate the games per hour that each machine should play, or None if there is no machine to compare it with.
 
-    `shares` are the shares of their cores that may play now.
+    `shares` has the share of each machine's cores that is available for selfplay now.
     """
-    free = [row for row in rows if row.games_per_h and shares.get(row.node_id) and runs_at_full_speed(row)]
-    whole = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in free}  # with all cores
-    alike = defaultdict[str, list[str]](list)
-    for row in free:
-        alike[row.hardware].append(row.node_id)
-    best = {hardware: median_high(whole[node] for node in nodes) for hardware, nodes in alike.items()}
-    per_core = median_high(whole[row.node_id] / row.cores for row in free) if free else 0.0
+    # The reference is what the machines that nothing holds back would play with all their cores.
+    unhindered_rows = [row for row in rows if row.games_per_h and shares.get(row.node_id) and runs_at_full_speed(row)]
+    full_rates = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in unhindered_rows}
+    nodes_by_hardware = defaultdict[str, list[str]](list)
+    for row in unhindered_rows:
+        nodes_by_hardware[row.hardware].append(row.node_id)
+    typical_rates = {
+        hardware: median_high(full_rates[node] for node in nodes) for hardware, nodes in nodes_by_hardware.items()
+    }
+    per_core = median_high(full_rates[row.node_id] / row.cores for row in unhindered_rows) if unhindered_rows else 0.0
+
+    # Compare with the same hardware if possible, and otherwise per core. A machine is never its own only reference.
     expected: dict[str, float | None] = {}
     for row in rows:
         share = shares.get(row.node_id, 0.0)
-        own = [row.node_id]
+        only_this_node = [row.node_id]
         if not share or unschedulable.infer_reason_code(row.unfit_reason, row.unfit) in unschedulable.INTENDED:
             expected[row.node_id] = 0.0
-        elif row.hardware in best and alike[row.hardware] != own:
-            expected[row.node_id] = share * best[row.hardware]
-        elif free and [it.node_id for it in free[:2]] != own:
+        elif row.hardware in typical_rates and nodes_by_hardware[row.hardware] != only_this_node:
+            expected[row.node_id] = share * typical_rates[row.hardware]
+        elif unhindered_rows and [other.node_id for other in unhindered_rows[:2]] != only_this_node:
             expected[row.node_id] = share * row.cores * per_core
         else:
             expected[row.node_id] = None
@@ -210,26 +228,26 @@ def runs_at_full_speed(row: NodeRow) -> bool:
 def find_oversubscribed_nodes(
     members: Mapping[str, Member], machines: Mapping[str, MachineReport]
 ) -> dict[str, tuple[Member, ...]]:
-    """The other nodes on a node's machine, where all of them together offer more cores than it has."""
-    together = defaultdict[str, list[Member]](list)
+    """Find nodes that share a machine and together offer more cores than it has. Each maps to the others there."""
+    members_by_machine = defaultdict[str, list[Member]](list)
     for node, machine in machines.items():
         if machine.boot_id and node in members:
-            together[machine.boot_id].append(members[node])
+            members_by_machine[machine.boot_id].append(members[node])
     return {
-        member.node: tuple(it for it in group if it is not member)
-        for group in together.values()
-        if len(group) > 1 and sum(it.cores for it in group) > machines[group[0].node].cores
+        member.node: tuple(other for other in group if other is not member)
+        for group in members_by_machine.values()
+        if len(group) > 1 and sum(other.cores for other in group) > machines[group[0].node].cores
         for member in group
     }
 
 
 def summarize_gpu_models(devices: Iterable[GpuReport]) -> list[str]:
-    """GPUs in a few words, such as `2 x RTX 4090`."""
+    """Summarize GPUs by model, such as `2 x RTX 4090`."""
     counts = Counter(device.name for device in devices if device.name)
     models = []
     for name, count in counts.items():
-        short = name
+        short_name = name
         for maker in MAKERS:
-            short = short.removeprefix(maker)
-        models.append(f"{count} x {short}")
+            short_name = short_name.removeprefix(maker)
+        models.append(f"{count} x {short_name}")
     return models

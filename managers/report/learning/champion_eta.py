@@ -22,9 +22,9 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.tasks import GauntletTask, is_dry_run_gauntlet
 
-DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
-SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
-VERDICTS_MAX = 20  # latest candidates from which the pass probability is estimated
+DURATIONS_MAX = 5  # a job's duration is estimated from this many recent jobs of its kind
+SCANNED_JOBS_MAX = 2_000  # the search for recent durations covers at most this many finished jobs
+VERDICTS_MAX = 20  # the pass probability is estimated from this many recent candidates
 VERDICTS_MIN = 5
 PASSED_STATUSES = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})
 LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
@@ -39,69 +39,77 @@ class SelfplayRate:
     spread: tuple[float, float] | None = None
 
     def time_to_play(self, games: int) -> TimeEstimate:
-        """Until this many games are played."""
+        """Estimate how long it takes to play this many games."""
         if not self.per_h:
             return UNKNOWN
-        slow, fast = self.spread or (self.per_h / FEW_SAMPLES_FACTOR, self.per_h * FEW_SAMPLES_FACTOR)
-        work = games * 3600
-        return TimeEstimate(work / self.per_h, work / fast if slow else None, work / slow if slow else None)
+        slowest, fastest = self.spread or (self.per_h / FEW_SAMPLES_FACTOR, self.per_h * FEW_SAMPLES_FACTOR)
+        likely_s = games * 3600 / self.per_h
+        if not slowest:
+            return TimeEstimate(likely_s)
+        return TimeEstimate(likely_s, low_s=games * 3600 / fastest, high_s=games * 3600 / slowest)
 
 
 @dataclass(frozen=True, slots=True)
 class EtaEstimator:
-    """The data from which the times of coming events, such as the next promotion, are predicted."""
+    """Predicts how long jobs and selfplay will take."""
 
     state: ClusterState
     now: float
-    gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # of running jobs, by id
-    guess: FallbackDurationModel | None = None
-    _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)  # durations that were looked up
+    gauges: Mapping[str, ProgressMetrics] = field(default_factory=dict)  # the metrics of running jobs, by job id
+    guess: FallbackDurationModel | None = None  # used until a duration has been measured
+    # A cache of recent durations, by game and kind.
+    _measured_s: dict[tuple[str, str], list[float]] = field(default_factory=dict)
 
     def job_progress_metrics(self, job: Job) -> ProgressMetrics:
-        """What is measured of a job; nothing unless it is running."""
+        """Return the metrics of a running job, and empty metrics for any other."""
         return self.gauges.get(job.id, NO_GAUGE) if job.status is JobStatus.RUNNING else NO_GAUGE
 
     def typical_job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
-        """How long a job of a kind takes, by the latest that succeeded."""
-        before_s = self._recent_durations_s(game, kind)
-        if before_s or self.guess is None:
-            return TimeEstimate.from_durations(before_s)
+        """Estimate the duration of a kind of job from the latest ones that succeeded, or else from the cost model."""
+        durations_s = self._recent_durations_s(game, kind)
+        if durations_s or self.guess is None:
+            return TimeEstimate.from_durations(durations_s)
         return self.guess.job_duration(game, kind, job)
 
     def time_left(self, job: Job) -> TimeEstimate:
-        """How long a job will still take; unknown for selfplay, which continues until it is stopped."""
+        """Estimate how long a job will still take. It is unknown for selfplay, which runs until it is stopped."""
         run = self.job_progress_metrics(job).run
         spent_s = self.elapsed_s(job)
-        if run is not None:
+        if run is not None:  # the job has measured its own speed
             low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
             return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
         if job.kind == "selfplay":
             return UNKNOWN
-        compiled = self.job_progress_metrics(job).compiled
-        if compiled is not None and self.guess is not None:  # its work has not begun
-            compile_time = self.guess.compile_time_left(compiled)
+
+        compiled_share = self.job_progress_metrics(job).compiled
+        if compiled_share is not None and self.guess is not None:  # its work has not begun
+            compile_time = self.guess.compile_time_left(compiled_share)
             return compile_time.followed_by(self.typical_job_duration(job.game, job.kind, job))
-        if longer_s := [it for it in self._recent_durations_s(job.game, job.kind) if it > spent_s]:
+
+        # Earlier jobs that were already finished at this point say nothing about this one.
+        durations_s = self._recent_durations_s(job.game, job.kind)
+        longer_s = [duration_s for duration_s in durations_s if duration_s > spent_s]
+        if longer_s:
             return TimeEstimate.from_durations(longer_s).minus_elapsed(spent_s)
         expected = self.typical_job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
         return expected.in_parallel(TimeEstimate(LATE * spent_s, 0.0, spent_s))
 
     def kernel_compile_progress(self, game: str) -> float | None:
-        """The share of the kernels that is ready, while all selfplay of a configuration is waiting for them."""
+        """Return the compiled share of the kernels, or None unless all of a game's selfplay awaits them."""
         jobs = self.state.jobs.active_for_game(game, "selfplay")
         shares = [self.job_progress_metrics(job).compiled for job in jobs if job.started_at]
-        return None if None in shares else max((it for it in shares if it is not None), default=None)
+        return None if None in shares else max((share for share in shares if share is not None), default=None)
 
     def time_to_play_games(self, game: str, count: int, rate: SelfplayRate) -> TimeEstimate:
-        """Until this many games are played."""
+        """Estimate how long it takes to play `count` games, from the measured rate or else from the cost model."""
         if rate.per_h or self.guess is None:
             return rate.time_to_play(count)
-        compiled = self.kernel_compile_progress(game)
-        compiling = NOW if compiled is None else self.guess.compile_time_left(compiled)
+        compiled_share = self.kernel_compile_progress(game)
+        compiling = NOW if compiled_share is None else self.guess.compile_time_left(compiled_share)
         return self.guess.selfplay_time(game, count).followed_by(compiling)
 
     def elapsed_s(self, job: Job) -> float:
-        """How long a job has run."""
+        """Return how long a job has been running."""
         return 0.0 if job.started_at is None else max(0.0, self.now - job.started_at)
 
     def _recent_durations_s(self, game: str, kind: str) -> list[float]:
@@ -119,9 +127,10 @@ class EtaEstimator:
 def predict_milestones(
     eta: EtaEstimator, game: str, missing: int, rate: SelfplayRate, *, held: bool = False
 ) -> tuple[PredictedMilestone, ...]:
-    """The next steps in their order; the next training needs `missing` more games, which come at this rate.
+    """Predict the next milestones of a game, in order.
 
-    `held`: something else delays the training, too, for an unknown time.
+    The next training run needs `missing` more games, which arrive at `rate`. If `held` is set, something else also
+    delays the run, for an unknown time.
     """
     if eta.state.halt is not None:
         return ()
@@ -131,21 +140,27 @@ def predict_milestones(
 def candidate_stage(
     eta: EtaEstimator, game: str, new_games: int, games_wanted: int, progress: Mapping[str, str]
 ) -> CandidateStage:
-    """The furthest step that a candidate has reached; `progress` describes the running jobs, by id."""
+    """Return the furthest stage that a candidate has reached. `progress` describes the running jobs, by id."""
     learner = eta.state.learner(game)
     jobs = eta.state.jobs
-    passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
+    passed = [
+        net for net in learner.nets.values() if net.status is NetStatus.PASSED and net.against == learner.champion
+    ]
     if passed:
         return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
+
     gauntlets = (job for job in jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task))
     if (gauntlet := next(gauntlets, None)) is not None:
         text = _describe_job_progress(f"Testing {_candidate_label(learner, gauntlet)}", gauntlet, progress)
         return CandidateStage(number=2, share=_done_share(eta, gauntlet), text=text, job=gauntlet.id)
+
     if (training := next(iter(jobs.active_for_game(game, "training")), None)) is not None:
         text = _describe_job_progress("Training a candidate", training, progress)
         return CandidateStage(number=1, share=_done_share(eta, training), text=text, job=training.id)
-    if not new_games and (compiled := eta.kernel_compile_progress(game)) is not None:
-        return CandidateStage(number=0, share=0.0, text=upper_first(format_compile_progress(compiled)))
+
+    compiled_share = None if new_games else eta.kernel_compile_progress(game)
+    if compiled_share is not None:
+        return CandidateStage(number=0, share=0.0, text=upper_first(format_compile_progress(compiled_share)))
     share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
     return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
 
@@ -160,33 +175,37 @@ def _iter_milestones(
     training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
     gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
     gauntlet = next((job for job in gauntlets if not is_dry_run_gauntlet(job.task)), None)
+
     if training is not None:
-        trained = eta.time_left(training)
-        yield _build_milestone("candidate", f"{ordinal} candidate", trained)
-        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+        until_trained = eta.time_left(training)
+        yield _build_milestone("candidate", f"{ordinal} candidate", until_trained)
+        yield _build_milestone("verdict", "gauntlet result", until_trained.followed_by(gauntlet_time), pass_rate)
         return
-    evaluated = NOW
+
+    until_evaluated = NOW
     if gauntlet is not None:
-        evaluated = eta.time_left(gauntlet)
-        yield _build_milestone("verdict", "gauntlet result", evaluated, pass_rate)
-    played = eta.time_to_play_games(game, missing, rate)
+        until_evaluated = eta.time_left(gauntlet)
+        yield _build_milestone("verdict", "gauntlet result", until_evaluated, pass_rate)
+
+    # The next run starts once the games are played and the current gauntlet is over.
+    until_played = eta.time_to_play_games(game, missing, rate)
     if missing <= 0:
-        played = UNKNOWN if held and gauntlet is None else NOW
-    begins = played.in_parallel(evaluated)
-    trained = begins.followed_by(eta.typical_job_duration(game, "training"))
-    yield _build_milestone("training", f"{ordinal} training starts", begins)
-    yield _build_milestone("candidate", f"{ordinal} candidate", trained)
+        until_played = UNKNOWN if held and gauntlet is None else NOW
+    until_training = until_played.in_parallel(until_evaluated)
+    until_trained = until_training.followed_by(eta.typical_job_duration(game, "training"))
+    yield _build_milestone("training", f"{ordinal} training starts", until_training)
+    yield _build_milestone("candidate", f"{ordinal} candidate", until_trained)
     if gauntlet is None:
-        yield _build_milestone("verdict", "gauntlet result", trained.followed_by(gauntlet_time), pass_rate)
+        yield _build_milestone("verdict", "gauntlet result", until_trained.followed_by(gauntlet_time), pass_rate)
 
 
 def pass_probability(learner: Learner) -> float | None:
-    """The probability that a candidate passes, by the latest that were evaluated; None while those are few."""
+    """Estimate from recent verdicts how likely a candidate is to pass. Return None while there are too few."""
     evaluated = [net for net in learner.nets.values() if net.status in PASSED_STATUSES | {NetStatus.NOT_PASSED}]
-    latest = [net.status in PASSED_STATUSES for net in evaluated[-VERDICTS_MAX:]]
-    if len(latest) < VERDICTS_MIN:
+    verdicts = [net.status in PASSED_STATUSES for net in evaluated[-VERDICTS_MAX:]]
+    if len(verdicts) < VERDICTS_MIN:
         return None
-    return (sum(latest) + 1) / (len(latest) + 2)  # Laplace's rule: never 0 or 1
+    return (sum(verdicts) + 1) / (len(verdicts) + 2)  # Laplace's rule: never 0 or 1
 
 
 def _build_milestone(what: str, text: str, when: TimeEstimate, chance: float | None = None) -> PredictedMilestone:
@@ -218,13 +237,13 @@ def _candidate_label(learner: Learner, job: Job) -> str:
     return "a candidate" if net is None else f"v{net.version}"
 
 
-def _describe_job_progress(what: str, job: Job, progress: Mapping[str, str]) -> str:
+def _describe_job_progress(activity: str, job: Job, progress: Mapping[str, str]) -> str:
     if job.started_at is None:
-        return f"{what}: waiting for a free machine"
-    state = progress.get(job.id, "")
-    return f"{what}: {state}" if state else what
+        return f"{activity}: waiting for a free machine"
+    progress_text = progress.get(job.id, "")
+    return f"{activity}: {progress_text}" if progress_text else activity
 
 
 def _done_share(eta: EtaEstimator, job: Job) -> float | None:
-    """The share of a job's work that is done; None while its node has not measured it."""
+    """Return the share of a job's work that is done, or None while its node has not measured it."""
     return 0.0 if job.started_at is None else eta.job_progress_metrics(job).share

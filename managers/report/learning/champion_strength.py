@@ -1,4 +1,4 @@
-"""How strong a champion is, for people: its result against the bundled net or why it has none, then its Elo; pure."""
+"""Explains why a champion has no rating against the bundled net yet, and whether to wait for it; pure."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
 from managers.state.records.ladder_ratings import RatingTask
 
-RATING_WAIT_MAX_S = 1800.0  # for which a command that has its champions waits for their ratings
+RATING_WAIT_MAX_S = 1800.0  # a command that has its champions waits at most this long for their ratings
 UNRATED_TEXTS = {  # by `unrated_reason`; each is the predicate of a sentence about the champion
     "UpgradePending": "will be rated against the bundled net once the upgrade is finalized",
     "Paused": "will be rated once its game is resumed",
@@ -62,7 +62,7 @@ def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameSta
 
 
 def describe_champions(status: NodeStatus) -> Iterator[str]:
-    """A line about the strength of each game's champion."""
+    """Yield a line about the strength of each game's champion."""
     for game in status.games:
         if game.champion is not None:
             yield f"{game.game}: champion {describe_strength(game.champion)}"
@@ -72,7 +72,7 @@ class RatingWait:
     """Decides whether a command that has its champions keeps running until they are rated."""
 
     def __init__(self, status: NodeStatus) -> None:
-        """`status` is the first one with all champions."""
+        """Start to wait, given the first status that has all champions."""
         self._deadline = status.at + RATING_WAIT_MAX_S
         self._awaited = {champion.sha256 for champion in status.champions.values()}
 

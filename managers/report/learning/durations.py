@@ -20,22 +20,26 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import list_cells
 
 RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
-FEW_SAMPLES_FACTOR = 1.5  # with fewer, the range reaches this factor beyond them
-CELLS = 64  # of the board on which the costs were measured
-HEURISTIC_GAME = (0.025, 1.9)  # seconds, and the power of the number of cells with which they grow
-NET_GAME = (0.4, 1.3)  # of selfplay
-GAUNTLET_GAME = (0.5, 1.3)  # against a player without a net
-STEP = (0.15, 1.0)  # of BATCH_MIN samples
-USUAL_STEPS = 2500  # of a run that makes as many as its samples allow
+FEW_SAMPLES_FACTOR = 1.5  # with fewer measurements, their range is widened by this factor
+CELLS = 64  # the number of cells of the board on which the costs were measured
+
+# Each cost is a pair: the seconds on that board, and the power of the number of cells with which they grow.
+HEURISTIC_GAME = (0.025, 1.9)  # a selfplay game without a net
+NET_GAME = (0.4, 1.3)  # a selfplay game with a net
+GAUNTLET_GAME = (0.5, 1.3)  # a gauntlet game against a player without a net
+STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
+
+USUAL_STEPS = 2500  # the assumed length of a run whose steps are not configured
 THREADS_POWER = 0.6  # a training run speeds up less than its core count
-COMPILE_S = 90.0  # for all kernels of the first games
-FASTER, SLOWER = 2.0, 3.0  # by which machines and their loads differ from the measured one
+COMPILE_S = 90.0  # the time to compile all kernels for the first games
+FASTER = 2.0  # how much faster a machine may be than the measured one
+SLOWER = 3.0  # how much slower it may be
 GPU_FASTER = 20.0  # how much faster a GPU may be than a core
 
 
 @dataclass(frozen=True, slots=True)
 class TimeEstimate:
-    """Seconds until something: the likeliest number, and a range; None where they are unknown."""
+    """An estimated duration: the likeliest number of seconds, and a range. Unknown values are None."""
 
     likely_s: float | None = None
     low_s: float | None = None
@@ -43,27 +47,29 @@ class TimeEstimate:
 
     @classmethod
     def from_durations(cls, samples_s: list[float]) -> "TimeEstimate":
-        """From how long the same thing took before."""
+        """Estimate a duration from earlier measurements of the same thing."""
         if not samples_s:
             return UNKNOWN
-        beyond = FEW_SAMPLES_FACTOR if len(samples_s) < RANGE_SAMPLES_MIN else 1.0
-        return cls(median(samples_s), min(samples_s) / beyond, max(samples_s) * beyond)
+        widening = FEW_SAMPLES_FACTOR if len(samples_s) < RANGE_SAMPLES_MIN else 1.0
+        return cls(median(samples_s), min(samples_s) / widening, max(samples_s) * widening)
 
     def followed_by(self, other: "TimeEstimate") -> "TimeEstimate":
-        """The time until two consecutive things have finished."""
+        """Return the time until both have finished, if `other` starts after this one."""
         return self._combine(other, add)
 
     def in_parallel(self, other: "TimeEstimate") -> "TimeEstimate":
-        """The time until two concurrent things have both finished."""
+        """Return the time until both have finished, if they start together."""
         return self._combine(other, max)
 
     def minus_elapsed(self, spent_s: float) -> "TimeEstimate":
-        """What is left once this many seconds have passed."""
+        """Return the time that is left after `spent_s` seconds."""
         return self._combine(TimeEstimate(spent_s, spent_s, spent_s), lambda whole, spent: max(0.0, whole - spent))
 
     def _combine(self, other: "TimeEstimate", join: Callable[[float, float], float]) -> "TimeEstimate":
         pairs = ((self.likely_s, other.likely_s), (self.low_s, other.low_s), (self.high_s, other.high_s))
-        return TimeEstimate(*(None if one is None or two is None else join(one, two) for one, two in pairs))
+        return TimeEstimate(
+            *(None if first is None or second is None else join(first, second) for first, second in pairs)
+        )
 
 
 UNKNOWN = TimeEstimate()
@@ -72,32 +78,35 @@ NOW = TimeEstimate(0.0, 0.0, 0.0)
 
 @dataclass(frozen=True, slots=True)
 class FallbackDurationModel:
-    """The times that the settings and the members' cores suggest."""
+    """Estimates durations from the settings and the members' cores."""
 
     state: ClusterState
     settings: Settings
 
     def selfplay_time(self, game: str, count: int) -> TimeEstimate:
-        """Until this many games are played; unknown without cores."""
-        cores = sum(it.cores for it in self.state.members.values() if not it.draining)
+        """Estimate how long it takes to play `count` games. It is unknown if no member has cores."""
+        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
         if not cores:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
-        each_s = scale_cost_to_board_size(game, NET_GAME if by_net else HEURISTIC_GAME)
-        return self._with_uncertainty(count * each_s * max(1, len(self.settings.active_games)) / cores, by_net=by_net)
+        game_s = scale_cost_to_board_size(game, NET_GAME if by_net else HEURISTIC_GAME)
+        games_sharing_cores = max(1, len(self.settings.active_games))
+        return self._with_uncertainty(count * game_s * games_sharing_cores / cores, by_net=by_net)
 
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
-        """How long a training run or a gauntlet takes: this job, or the next one."""
+        """Estimate the duration of a training run or a gauntlet. Without a `job`, estimate that of the next one."""
         if kind == "training":
             return self._with_uncertainty(self._training_s(game, job))
         if kind != "gauntlet":
             return UNKNOWN
         roles = gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0)
-        cost = sum(it.likely * it.cost_per_game for it in map(MatchupLengthForecast.not_started, roles))
+        cost = sum(
+            forecast.likely * forecast.cost_per_game for forecast in map(MatchupLengthForecast.not_started, roles)
+        )
         return self._with_uncertainty(cost * scale_cost_to_board_size(game, GAUNTLET_GAME))
 
     def compile_time_left(self, share: float) -> TimeEstimate:
-        """Until the kernels are compiled, of which this share is ready."""
+        """Estimate the time to compile the remaining kernels, given the share that is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
     def _training_s(self, game: str, job: Job | None) -> float:
@@ -106,18 +115,20 @@ class FallbackDurationModel:
             cores = job.cores
         else:
             training = self.settings.training
-            most = max((it.cores for it in self.state.members.values()), default=1)
+            cores_max = max((member.cores for member in self.state.members.values()), default=1)
             steps = training.bootstrap_steps or USUAL_STEPS
-            cores = training.threads or (most if len(self.settings.active_games) == 1 else 1)
+            cores = training.threads or (cores_max if len(self.settings.active_games) == 1 else 1)
         return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
-        on_gpu = by_net and any(it.gpus for it in self.state.members.values())
+        on_gpu = by_net and any(member.gpus for member in self.state.members.values())
         low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
         return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
 
 
 def scale_cost_to_board_size(game: str, cost: tuple[float, float]) -> float:
-    """A cost on a game's board, from that on square8 and the power of the number of cells with which it grows."""
+    """Scale a cost that was measured on square8 to a game's board, and return it in seconds."""
     seconds, power = cost
-    return float(seconds * (len(list_cells(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)
+    shape = SHAPES[ConfigKey.parse(game).board_type]
+    relative_size = len(list_cells(shape)) / CELLS
+    return float(seconds * relative_size**power)

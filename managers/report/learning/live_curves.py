@@ -12,19 +12,19 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord
 from managers.state.records.tasks import GauntletOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
-POINTS_MAX = 120  # a page polls them every few seconds
-RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets
-EVERY_S = 4.0  # between the first samples
+POINTS_MAX = 120  # the limit on samples; the dashboard polls them every few seconds
+RESULTS_MAX = 60  # the curves show this many of the latest training runs, and as many gauntlets
+EVERY_S = 4.0  # the initial time between two samples
 
 
 class CurveSample(StateRecord):
     """A configuration at one moment; None: not measured then."""
 
     at: int  # unix seconds
-    games: int  # ever played, with those that running jobs have not saved yet
+    games: int  # all games so far, including those that running jobs have not saved yet
     games_per_h: int | None = None
-    loss: float | None = None  # of the training that was running
-    heuristic_share: float | None = None  # of the games won so far in the gauntlet that was running
+    loss: float | None = None  # the loss of the training run that was in progress
+    heuristic_share: float | None = None  # the win rate so far in the gauntlet that was in progress
 
 
 class TrainingPoint(StateRecord):
@@ -32,9 +32,9 @@ class TrainingPoint(StateRecord):
 
     at: int
     version: int
-    games: int  # that had been played when it was queued
+    games: int  # the games that had been played when the run was queued
     queued_at: int
-    loss: float | None  # on games that are never trained on
+    loss: float | None  # the validation loss
 
 
 class HeuristicWinRatePoint(StateRecord):
@@ -65,12 +65,13 @@ class CurveSampler:
         self._every_s = EVERY_S
 
     def record(self, at: float, game: GameStatus, jobs: tuple[JobStatusRow, ...]) -> None:
-        """Take a sample if one is due; `jobs` are the active ones of all configurations."""
+        """Take a sample if one is due. `jobs` may include the active jobs of other games."""
         if self.samples and at - self.samples[-1].at < self._every_s:
             return
-        own = [it for it in jobs if it.game == game.game]
-        loss = next((it.loss for it in own if it.loss is not None), None)
-        share = next((it.heuristic_share for it in own if it.heuristic_share is not None), None)
+
+        game_jobs = [job for job in jobs if job.game == game.game]
+        loss = next((job.loss for job in game_jobs if job.loss is not None), None)
+        share = next((job.heuristic_share for job in game_jobs if job.heuristic_share is not None), None)
         sample = CurveSample(
             at=int(at),
             games=game.games + game.unsaved_games,
@@ -78,37 +79,44 @@ class CurveSampler:
             loss=None if loss is None else round(loss, 3),
             heuristic_share=None if share is None else round(share, 3),
         )
+
         if len(self.samples) >= POINTS_MAX:
-            self.samples, self._every_s = self.samples[::2], 2 * self._every_s
+            self.samples = self.samples[::2]
+            self._every_s *= 2
         self.samples = (*self.samples, sample)
 
 
 def build_live_curves(
     state: ClusterState, game: str, samples: tuple[CurveSample, ...], gate: GauntletOptions
 ) -> LiveCurves:
-    """The curves of a configuration; scans all finished jobs, so call it in a thread."""
+    """Build the live curves of a game. It scans all finished jobs, so call it in a thread."""
     points = list(_finished_job_points(state, game))
     return LiveCurves(
         game=game,
         samples=samples,
-        trainings=tuple(it for it in points if isinstance(it, TrainingPoint))[-RESULTS_MAX:],
-        gauntlets=tuple(it for it in points if isinstance(it, HeuristicWinRatePoint))[-RESULTS_MAX:],
+        trainings=tuple(point for point in points if isinstance(point, TrainingPoint))[-RESULTS_MAX:],
+        gauntlets=tuple(point for point in points if isinstance(point, HeuristicWinRatePoint))[-RESULTS_MAX:],
         heuristic_needed=win_rate_thresholds(game, gate).get("heuristic"),
     )
 
 
 def _finished_job_points(state: ClusterState, game: str) -> Iterator[TrainingPoint | HeuristicWinRatePoint]:
-    for job in (it for it in state.jobs.finished.values() if it.game == game):
+    for job in state.jobs.finished.values():
+        if job.game != game:
+            continue
         at = int(job.ended_at or job.queued_at)
         match job.task, job.outcome:
             case TrainingTask() as task, TrainingOutcome() as outcome:
                 loss = outcome.losses.get("total")
                 yield TrainingPoint(
-                    at=at, version=outcome.version, games=task.games_made, queued_at=int(job.queued_at),
+                    at=at,
+                    version=outcome.version,
+                    games=task.games_made,
+                    queued_at=int(job.queued_at),
                     loss=None if loss is None else round(loss, 3),
-                )  # fmt: skip
+                )
             case GauntletTask() as task, GauntletOutcome() as outcome:
                 version = state.learner(game).net_version(task.candidate)
-                for matchup in (it for it in outcome.rows if it.opponent == "heuristic"):
+                for matchup in (row for row in outcome.rows if row.opponent == "heuristic"):
                     shares = {name: round(getattr(matchup, name), 3) for name in ("share", "low", "high")}
                     yield HeuristicWinRatePoint(at=at, version=version, **shares)

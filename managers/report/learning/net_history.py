@@ -22,7 +22,7 @@ RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}
 
 
 def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:
-    """The latest gauntlet of a net whose job the state still has."""
+    """Report the latest gauntlet of a net, or return None if the state no longer has that job."""
     net = state.learner(game).nets.get(sha256)
     for job in reversed(state.jobs.finished.values()):
         task = job.task
@@ -30,15 +30,15 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
         if not isinstance(task, tasks.GauntletTask) or task.candidate != sha256:
             continue
         if isinstance(outcome, tasks.GauntletOutcome):
-            limits = win_rate_thresholds(game, task.form)
+            thresholds = win_rate_thresholds(game, task.form)
             matchups = tuple(
-                GateMatchup(threshold=limits.get(it.opponent), **it.model_dump(exclude={"blocks"}))
-                for it in outcome.rows
+                GateMatchup(threshold=thresholds.get(matchup.opponent), **matchup.model_dump(exclude={"blocks"}))
+                for matchup in outcome.rows
             )
             ablations = tuple(
                 GateAblation(
                     label=OpponentRole(ablation.opponent).label,
-                    threshold=limits.get(ablation.opponent),
+                    threshold=thresholds.get(ablation.opponent),
                     **dict(ablation),
                 )
                 for ablation in outcome.ablations
@@ -57,7 +57,7 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
 
 
 def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateReport:
-    """A stored gauntlet; StorageError if this node does not have it, or it is damaged."""
+    """Report a stored gauntlet. Raise StorageError if its file is missing on this node or damaged."""
     result: GauntletResult = read_gauntlet(folder.gauntlet(game, stem))
     matchups = (
         GateMatchup(
@@ -86,7 +86,7 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
 
 
 def win_rate_thresholds(game: str, gate: tasks.GauntletOptions) -> dict[str, float]:
-    """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
+    """Return the share of first places that a candidate must exceed, by opponent. An invalid gate has none."""
     try:
         thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
         matchups = matchup_rules(ConfigKey.parse(game).players, thresholds)
@@ -96,34 +96,45 @@ def win_rate_thresholds(game: str, gate: tasks.GauntletOptions) -> dict[str, flo
 
 
 def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha256: str) -> tuple[NetAncestor, ...]:
-    """A net and its ancestors, the net first. Reads the registry's index; StorageError if that fails."""
-    present = registry.files.root.exists()
-    known = {it.sha256: it for it in registry.versions(ConfigKey.parse(game))} if present else {}
+    """Return a net, followed by its ancestors. Raise StorageError if the registry's index cannot be read."""
+    has_registry = registry.files.root.exists()
+    registry_entries = (
+        {entry.sha256: entry for entry in registry.versions(ConfigKey.parse(game))} if has_registry else {}
+    )
     learner = state.learner(game)
+
     lineage = dict[str, NetAncestor]()
     next_digest: str | None = sha256
     while next_digest is not None and next_digest not in lineage and len(lineage) < ANCESTORS_MAX:
         net = learner.nets.get(next_digest)
-        version = known.get(next_digest)
+        version = registry_entries.get(next_digest)
         job = None if net is None or net.job is None else state.jobs.get(net.job)
         lineage[next_digest] = _build_ancestor(game, next_digest, version, net, job)
-        next_digest = net.parent if net is not None else version.parent if version is not None else None
+        record = net if net is not None else version
+        next_digest = None if record is None else record.parent
     return tuple(lineage.values())
 
 
 def _build_ancestor(
     game: str, sha256: str, version: ModelVersion | None, net: NetRecord | None, job: Job | None
 ) -> NetAncestor:
-    """What the checkpoint says, else what the state still knows."""
+    """Describe a net from the metadata of its checkpoint, or else from what the state still knows."""
     metadata = dict(_training_metadata(job)) if version is None else {**version.train, **version.data}
-    at = None if net is None else net.at
+    generation = None
+    trained_at = None
+    if net is not None:
+        generation = net.version
+        trained_at = net.at
+    elif version is not None:
+        generation = version.label
+        trained_at = _parse_iso_time(version.trained_at)
     return NetAncestor(
         sha256=sha256,
-        version=net.version if net is not None else None if version is None else version.label,
+        version=generation,
         game=game,
         **{name: _int_or_none(metadata.get(name)) for name in ("steps", "games", "rows", "shards", "seed")},
         rules=None if version is None else version.rules_digest,
-        at=_parse_iso_time(version.trained_at) if at is None and version is not None else at,
+        at=trained_at,
     )
 
 
@@ -136,7 +147,7 @@ def _training_metadata(job: Job | None) -> Iterator[tuple[str, object]]:
 
 
 def _int_or_none(value: object) -> int | None:
-    """A number in the metadata of a checkpoint, which may hold anything."""
+    """Return the value if it is an integer. The metadata of a checkpoint may hold anything."""
     return value if type(value) is int else None
 
 

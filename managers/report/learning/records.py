@@ -27,23 +27,24 @@ class ModelRow(StateRecord):
     sha256: str
     status: str  # as a candidate; "registered": it is in the registry but not in the state
     role: str | None  # champion, current, previous, candidate or blocked: the first that fits
-    elo: float | None  # latest, with the gate's search; of a champion that is no longer rated: when it was promoted
+    # The latest Elo with the gate's search. A champion that is no longer rated keeps its Elo at promotion.
+    elo: float | None
     elo_margin: float | None  # 95 %
     at: float  # when it was added, unix seconds
     size_bytes: int
     arch: str | None
     parent: str | None
-    path: str | None  # below models/
-    reason: str  # of its status, or why it is blocked
+    path: str | None  # relative to models/
+    reason: str  # why it has its status, or why it is blocked
     reigns: tuple[ChampionPeriodRow, ...] = ()  # when it was champion, the latest last
-    generation: int | None = None  # along its parents: the same on all nodes, and shared by nets of one parent
+    generation: int | None = None  # counted along its parents, so it is the same on all nodes and for siblings
     registry_version: int | None = None  # its number in this node's ModelRegistry
     name: str = ""  # given by a user, and unique in the cluster
     note: str = ""
     vs_bundled: BundledNetResult | None = None
     elo_scale: EloScale = "old"  # the same for all nets of a game; nodes of 0.4.0 send none
     elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None  # once the ladder has taken over
+    old_scale_elo: float | None = None  # set once the game is rated on the ladder
 
     @property
     def filename(self) -> str:
@@ -58,8 +59,8 @@ class EloRow(StateRecord):
     sims: int | None
     elo: float
     margin: float  # 95 %
-    games: int  # of its rating; on the old scale, of the gauntlets and shadow tournaments that the state keeps
-    version: int | None  # of a net
+    games: int  # the games behind the rating; on the old scale, only those of the jobs that the state keeps
+    version: int | None  # None unless the agent is a net
     role: str | None
     vs_bundled: BundledNetResult | None = None  # this and the following as in ModelRow
     elo_scale: EloScale = "old"
@@ -100,7 +101,7 @@ class NetAncestor(StateRecord):
     version: int | None  # generation along its parents
     game: str
     steps: int | None
-    games: int | None  # in the window of its training run, as the next two
+    games: int | None  # `games`, `rows` and `shards` count the replay window of its training run
     rows: int | None
     shards: int | None
     seed: int | None

@@ -37,7 +37,7 @@ class TrainingRunRow(RunSummary):
     vs_bundled: BundledNetResult | None = None
     elo_scale: EloScale = "old"  # the same for all runs of a game; nodes of 0.4.0 send none
     elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None  # once the ladder has taken over
+    old_scale_elo: float | None = None  # set once the game is rated on the ladder
 
 
 class LearningCurves(StateRecord):
@@ -48,7 +48,7 @@ class LearningCurves(StateRecord):
 
 
 def build_learning_curves(state: ClusterState, game: str, spending: SpendingHistory) -> LearningCurves:
-    """May read all finished jobs, so call it in a thread."""
+    """Build the learning curves of a game. It may read all finished jobs, so call it in a thread."""
     learner = state.learner(game)
     history = learner.history or rebuild_history(state.jobs.finished.values(), game)
     runs = [_build_run_row(run, spending) for run in history]
@@ -58,7 +58,7 @@ def build_learning_curves(state: ClusterState, game: str, spending: SpendingHist
 
 
 def _move_to_ladder(run: TrainingRunRow, rating: LadderRating | None) -> TrainingRunRow:
-    """The history stores only Elo of the old scale, which must not share a curve with the ladder's."""
+    """Replace a run's Elo on the old scale by its ladder rating, because the two scales must not share a curve."""
     changes: dict[str, object] = {"elo_scale": "ladder", "old_scale_elo": run.elo, "elo": None, "elo_margin": None}
     if rating is not None:
         changes.update(elo=rating.elo, elo_margin=rating.margin, elo_bound=rating.bound, vs_bundled=rating.vs_bundled)
@@ -68,6 +68,7 @@ def _move_to_ladder(run: TrainingRunRow, rating: LadderRating | None) -> Trainin
 def _build_run_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
     points = []
     for sample in run.curve:
+        # A run records only its start and end, so the time of a step is interpolated.
         steps_left = run.steps - sample.step
         at = run.ended_at - (run.ended_at - run.started_at) * steps_left / max(1, run.steps)
         samples = run.samples - steps_left * run.batch
@@ -77,11 +78,12 @@ def _build_run_row(run: RunRecord, spending: SpendingHistory) -> TrainingRunRow:
 
 
 def encode_csv(curves: LearningCurves) -> bytes:
-    """A row for each point; the last row of a run also has its validation losses and its Elo."""
+    """Encode the curves with one row per point. The last row of a run also has its validation losses and its Elo."""
     rows = [row for run in curves.runs for row in _list_csv_rows(run)]
     text = io.StringIO()
     used_columns = (name for row in rows for name in row if name not in LADDER_COLUMNS)
-    writer = csv.DictWriter(text, list(dict.fromkeys([*CSV_COLUMNS, *used_columns, *LADDER_COLUMNS])))
+    columns = list(dict.fromkeys([*CSV_COLUMNS, *used_columns, *LADDER_COLUMNS]))
+    writer = csv.DictWriter(text, columns)
     writer.writeheader()
     writer.writerows(rows)
     return text.getvalue().encode()
@@ -96,7 +98,8 @@ def _list_csv_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
         }
         for point in run.curve
     }
-    by_step.setdefault(run.steps, _axis_columns(run.samples, run.ended_at, run.dollars)).update(
+    last_row = by_step.setdefault(run.steps, _axis_columns(run.samples, run.ended_at, run.dollars))
+    last_row.update(
         _prefix_keys("validation_", run.validation),
         elo=run.elo,
         elo_margin=run.elo_margin,
@@ -105,9 +108,10 @@ def _list_csv_rows(run: TrainingRunRow) -> Iterator[dict[str, object]]:
         elo_bound=run.elo_bound,
         old_scale_elo=run.old_scale_elo,
     )
-    shared = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
+
+    run_columns = run.model_dump(include={"games", "job", "version", "sha256", "arch", "batch"})
     for step, values in by_step.items():
-        yield {"run": run.number, "step": step, **values, **shared, **_prefix_keys("hp_", run.hyperparameters)}
+        yield {"run": run.number, "step": step, **values, **run_columns, **_prefix_keys("hp_", run.hyperparameters)}
 
 
 def _axis_columns(samples: int, at: float, dollars: float | None) -> dict[str, object]:
@@ -116,12 +120,12 @@ def _axis_columns(samples: int, at: float, dollars: float | None) -> dict[str, o
 
 
 def tensorboard_filename(game: str) -> str:
-    """TensorBoard reads only files with `tfevents` in their name."""
+    """Name the export of a game. TensorBoard reads only files with `tfevents` in their name."""
     return f"events.out.tfevents.{game}"
 
 
 def encode_tensorboard(curves: LearningCurves) -> bytes:
-    """Scalars whose step is the number of samples; for `elo/by_cents` it is the cost."""
+    """Encode the curves as a TensorBoard event file. The step counts samples, except in `elo/by_cents`."""
     from tensorboard.compat.proto.event_pb2 import Event  # noqa: PLC0415 - most nodes never need its memory
     from tensorboard.summary.writer.record_writer import RecordWriter  # noqa: PLC0415
 
@@ -131,7 +135,9 @@ def encode_tensorboard(curves: LearningCurves) -> bytes:
     writer.write(Event(wall_time=started_at, file_version="brain.Event:2").SerializeToString())
     for run in curves.runs:
         for step, at, scalars in _tensorboard_scalars(run):
-            values = [{"tag": tag, "simple_value": it} for tag, it in scalars.items() if isinstance(it, int | float)]
+            values = [
+                {"tag": tag, "simple_value": value} for tag, value in scalars.items() if isinstance(value, int | float)
+            ]
             writer.write(Event(step=step, wall_time=at, summary={"value": values}).SerializeToString())
     return content.getvalue()
 
@@ -140,6 +146,7 @@ def _tensorboard_scalars(run: TrainingRunRow) -> Iterator[Scalars]:
     for point in run.curve:
         values = {**_get_losses(point), "learning_rate": point.learning_rate}
         yield point.samples, point.at, _prefix_keys("train/", values)
+
     results = {"elo/by_samples": run.elo, "elo/margin": run.elo_margin, "cost/dollars": run.dollars, "games": run.games}
     if run.vs_bundled is not None:
         results["win_rate/vs_bundled"] = run.vs_bundled.share

@@ -10,6 +10,7 @@ loop's thread.
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from aiohttp import web
 from pydantic import ValidationError
@@ -34,27 +35,37 @@ from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.errors import StorageError
 
-LEADER_S = 2.0  # for the leader's advice
-UPGRADE_LINES = frozenset({"helpers"})  # about the whole cluster, but unknown to a leader of an earlier release
+LEADER_S = 2.0  # how long to wait for the leader's advice
+# Ids of rows about the whole cluster that a leader of an earlier release does not produce.
+UPGRADE_LINES = frozenset({"helpers"})
 # The leader's lines for conditions that a node also shows as its own
 FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 HandlerWrapper = Callable[[Handler], Handler]
 FetchNodeRows = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
-THREAD_S = 10.0  # for a thread to be free
+THREAD_S = 10.0  # how long a request waits for work in a thread
+
+
+@dataclass(frozen=True, slots=True)
+class _CachedAdvice:
+    """The latest encoded advice, and the inputs that it was built from."""
+
+    status: NodeStatus
+    rows: Sequence[NodeRow]
+    body: bytes
 
 
 def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: FetchNodeRows) -> Handlers:
-    """The handler, by route; `via_leader` returns a handler that forwards its requests to the leader."""
-    cached: tuple[NodeStatus, Sequence[NodeRow], bytes] | None = None  # the latest, and what it was made of
+    """Build the handler of `/advice`. `via_leader` wraps a handler so that it forwards requests to the leader."""
+    cached: _CachedAdvice | None = None
 
     async def local_advice(_request: web.Request) -> web.Response:
         nonlocal cached
         await source.board.refresh_if_stale()
         status = source.board.status
         rows = await machines()
-        if cached is None or cached[0] is not status or cached[1] is not rows:
-            cached = status, rows, build_advice(status, rows).model_dump_json().encode()  # bytes, as from the leader
-        return raw_json_response(cached[2])
+        if cached is None or cached.status is not status or cached.rows is not rows:
+            cached = _CachedAdvice(status, rows, build_advice(status, rows).model_dump_json().encode())
+        return raw_json_response(cached.body)
 
     query_leader = via_leader(local_advice)
 
@@ -63,7 +74,7 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
             async with asyncio.timeout(LEADER_S):
                 response, _ = await asyncio.gather(query_leader(request), source.board.refresh_if_stale())
             if isinstance(response, web.Response) and response.status == 200 and isinstance(response.body, bytes):
-                if cached is not None and response.body is cached[2]:
+                if cached is not None and response.body is cached.body:
                     return response  # this node leads
                 from_leader = Advice.model_validate_json(response.body)
                 status = source.board.status
@@ -74,24 +85,25 @@ def advice_handlers(source: NodeFacade, via_leader: HandlerWrapper, machines: Fe
 
 
 def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
-    """The leader's advice as `node` shows it, with what is wrong with that node alone at the end."""
-    known = {it.id for it in from_leader.advice}
-    mine = (it for it in own.advice if (it.node == node or it.id in UPGRADE_LINES) and it.id not in known)
-    theirs = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
-    return from_leader.model_copy(update={"advice": (*(_strip_unusable_remedy(node, row) for row in theirs), *mine)})
+    """Return the leader's advice as `node` shows it, followed by the problems that only that node knows of."""
+    leader_ids = {row.id for row in from_leader.advice}
+    own_rows = (row for row in own.advice if (row.node == node or row.id in UPGRADE_LINES) and row.id not in leader_ids)
+    leader_rows = (row for row in from_leader.advice if not (row.node == node and row.id in FORWARDED_LINES))
+    usable_rows = (_strip_unusable_remedy(node, row) for row in leader_rows)
+    return from_leader.model_copy(update={"advice": (*usable_rows, *own_rows)})
 
 
-def _strip_unusable_remedy(node: str, line: AdviceRow) -> AdviceRow:
-    """The line without its remedy if that is a request which only the node that it is about can carry out."""
-    remedy = line.remedy
-    if remedy is None or remedy.method is None or remedy.path is None or line.node in {None, node}:
-        return line
+def _strip_unusable_remedy(node: str, row: AdviceRow) -> AdviceRow:
+    """Remove the button of a row if its request would have to be sent to another node."""
+    remedy = row.remedy
+    if remedy is None or remedy.method is None or remedy.path is None or row.node in {None, node}:
+        return row
     route = find_route(remedy.method, remedy.path)
-    return line if route is not None and route.forwarded else line.model_copy(update={"remedy": None})
+    return row if route is not None and route.forwarded else row.model_copy(update={"remedy": None})
 
 
 def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
-    """The handlers, by route."""
+    """Build the handlers for health, status, metrics and the stored state, by route."""
 
     def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
@@ -101,15 +113,15 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         return render_metrics(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:
-        found = source.board.health()
+        node_health = source.board.health()
         conditions = (*source.board.health_conditions(), *node_strength_conditions(source.state.learners.values()))
         response = HealthResponse(
-            **dict(found),
+            **dict(node_health),
             node_id=source.board.status.node_id,
             uptime_s=source.board.uptime_s,
             conditions=conditions[:HEALTH_CONDITIONS_MAX],
         )
-        return json_response(response, 503 if found.status == "failing" else 200)
+        return json_response(response, 503 if node_health.status == "failing" else 200)
 
     async def status(request: web.Request) -> web.Response:
         peers = parse_choice_param(request, "peers", ("full",))
@@ -141,8 +153,8 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 
 
 def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
-    """The status as JSON, with all other nodes that fit into it; `silent` has those whose heartbeats are missing."""
-    known = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
+    """Encode the status with as many peers as fit. `silent` has the nodes whose heartbeats are missing."""
+    listed_rows = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
     others = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]
-    rows = tuple(known.get(it.node_id, it).model_copy(update={"alive": it.alive}) for it in others)
+    rows = tuple(listed_rows.get(row.node_id, row).model_copy(update={"alive": row.alive}) for row in others)
     return encode_status(status.model_copy(update={"peers": rows}))

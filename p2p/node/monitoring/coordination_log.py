@@ -27,25 +27,26 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_writable_folder
 
 NAME = NODE_LOG
-BYTES_MAX = 5 << 20  # of one file
+BYTES_MAX = 5 << 20  # the size at which the file is rotated
 FILES_MAX = 4  # older files that are kept
-WAITING_MAX = 10_000  # lines in the queue
-END_S = 5.0  # to write the last lines
-LINE_CHARS_MAX = 8_000  # of the text, traceback included, and as many of all fields together
+WAITING_MAX = 10_000  # the queue holds at most this many lines
+END_S = 5.0  # how long to wait for the last lines to be written
+LINE_CHARS_MAX = 8_000  # the limit on a text with its traceback, and separately on all its fields
 PLAIN = re.compile(r"[^\s=\"]+")  # a value that needs no quotes
 NOISY = ("asyncio", "aiohttp")  # only their warnings and errors matter here
 
 
 @contextmanager
 def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Iterator[None]:
-    """Write everything that is logged to the file until the block ends; StorageError if the file cannot be written.
+    """Write everything that is logged to the file in `folder` until the block ends.
 
-    `secrets` are values such as tokens, which no line shows.
+    `secrets` are values such as tokens, which no line shows. Raise StorageError if the file cannot be written.
     """
     make_writable_folder(folder)
-    waiting: queue.Queue[logging.LogRecord] = queue.Queue(WAITING_MAX)
+    records: queue.Queue[logging.LogRecord] = queue.Queue(WAITING_MAX)
+    handler = BoundedQueueHandler(records)
     try:
-        handler, file = BoundedQueueHandler(waiting), RotatingLogHandler(folder / NAME)
+        file = RotatingLogHandler(folder / NAME)
     except OSError as error:
         raise StorageError(
             f"{folder / NAME}: cannot be written ({error.strerror}); move it aside so that a new log can be created"
@@ -53,10 +54,11 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
     file.setFormatter(LineFormatter())
     handler.secrets.add(secrets)
     file.addFilter(handler.secrets)
-    listener = QueueListener(waiting, file)
+    listener = QueueListener(records, file)
+
     root = logging.getLogger()
     level = logging.DEBUG if debug else logging.INFO
-    before = root.level
+    previous_level = root.level
     root.setLevel(level)
     for name in NOISY:
         logging.getLogger(name).setLevel(logging.WARNING)
@@ -66,12 +68,13 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
         yield
     finally:
         root.removeHandler(handler)
-        root.setLevel(before)
+        root.setLevel(previous_level)
+        # Stop the writer from another thread, so that a hanging disk cannot block the exit.
         handler.drop_one_if_full()
-        stopping = threading.Thread(target=listener.stop, daemon=True, name="end of the log")
-        stopping.start()
-        stopping.join(END_S)
-        if not stopping.is_alive():
+        stop_thread = threading.Thread(target=listener.stop, daemon=True, name="end of the log")
+        stop_thread.start()
+        stop_thread.join(END_S)
+        if not stop_thread.is_alive():
             file.close()
 
 
@@ -83,7 +86,7 @@ def add_log_secrets(secrets: Iterable[str]) -> None:
 
 
 class LineFormatter(logging.Formatter):
-    """Time, logger, text, fields and level, in one line."""
+    """Formats time, logger, text, fields and level as one line."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a record, traceback included, as one line."""
@@ -111,11 +114,11 @@ class SecretsFilter(logging.Filter):
     def add(self, secrets: Iterable[str]) -> None:
         """Hide these secrets too."""
         self._secrets.update(secrets)
-        self._known = compile_secrets_pattern(self._secrets)
+        self._pattern = compile_secrets_pattern(self._secrets)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Replace the secrets in a record; always True."""
-        if self._known is not None:
+        """Replace the secrets in a record, and let it pass."""
+        if self._pattern is not None:
             record.msg = self._redact(record.getMessage())
             record.args = None
             record.exc_text = self._redact(record.exc_text) if record.exc_text else None
@@ -124,7 +127,7 @@ class SecretsFilter(logging.Filter):
         return True
 
     def _redact(self, text: str) -> str:
-        return text if self._known is None else self._known.sub(MASK, text)
+        return text if self._pattern is None else self._pattern.sub(MASK, text)
 
 
 class BoundedQueueHandler(QueueHandler):
@@ -138,14 +141,14 @@ class BoundedQueueHandler(QueueHandler):
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         """Copy a record for the writing thread: its text with the arguments filled in, its traceback as text."""
-        plain = copy(record)
+        record_copy = copy(record)
         if record.exc_info and not record.exc_text:
-            plain.exc_text = logging.Formatter().formatException(record.exc_info)
-        plain.msg = record.getMessage()
-        plain.args = None
-        plain.exc_info = None
-        plain.fields = {name: str(value) for name, value in get_extra_fields(record).items()}
-        return plain
+            record_copy.exc_text = logging.Formatter().formatException(record.exc_info)
+        record_copy.msg = record.getMessage()
+        record_copy.args = None
+        record_copy.exc_info = None
+        record_copy.fields = {name: str(value) for name, value in get_extra_fields(record).items()}
+        return record_copy
 
     def enqueue(self, record: logging.LogRecord) -> None:
         """Queue a record, or count it as lost if the queue is full; never waits."""
@@ -199,7 +202,7 @@ class RotatingLogHandler(RotatingFileHandler):
 
 
 def get_extra_fields(record: logging.LogRecord) -> Mapping[str, object]:
-    """The fields that were logged as `extra={"fields": {...}}`; empty if there are none."""
+    """Return the fields that were logged as `extra={"fields": {...}}`, if any."""
     fields = getattr(record, "fields", None)
     return fields if isinstance(fields, Mapping) else {}
 
@@ -215,4 +218,4 @@ def escape_unprintable(text: str) -> str:
     text = text.replace("\\", "\\\\")
     if text.isprintable():
         return text
-    return "".join(it if it.isprintable() else it.encode("unicode_escape").decode("ascii") for it in text)
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode("ascii") for char in text)

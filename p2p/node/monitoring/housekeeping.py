@@ -1,4 +1,7 @@
-"""What a running node stores for itself at intervals, and the health checks of other nodes (docs/design/runtime.md)."""
+"""Builds two services of a node: saving its local state, and probing silent nodes (docs/design/runtime.md).
+
+They share a circuit breaker, so that failed probes are remembered across a restart.
+"""
 
 from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
 from managers.local_node import LocalNode
@@ -10,23 +13,27 @@ from managers.runtime.service import Beat, Service
 from p2p.api.peer_health import HttpNodeProbe
 from p2p.node.cluster_link import ClusterLink
 
-PROBE_S = 10.0  # between two rounds of probes of silent nodes
+PROBE_S = 10.0  # the time between two rounds of probes
 PROBE_TIMEOUT_S = 60.0
 
 
 async def build_saver_and_peer_probe(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
-    """The services that store facts of the node and probe silent nodes; StorageError if reading the facts fails."""
+    """Build the services STATE_MANAGER and HEALTH_CHECKS. Raise StorageError if the saved state cannot be read."""
     breaker = CircuitBreaker()
     saver = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
     await saver.restore()
     node.conditions.add_source(lambda: saver.save_failure_conditions(node.name))
+
+    def first_address(peer: str) -> str | None:
+        return next(iter(link.addresses_of(peer)), None)
+
     checks = HealthCheckOrchestrator(
         node.name,
-        lambda: LocalHealthInputs(board.health(), node.machine.resources),
-        lambda: node.state.members,
-        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_tls_pin),
-        breaker,
-        node.clock,
+        own=lambda: LocalHealthInputs(board.health(), node.machine.resources),
+        members=lambda: node.state.members,
+        probe=HttpNodeProbe(first_address, link.basics.tls, link.find_tls_pin),
+        breaker=breaker,
+        clock=node.clock,
     )
 
     async def probe_silent() -> None:

@@ -1,4 +1,4 @@
-"""The service HTTP_WATCH: measures the delay of the event loop, and counts refusals: in the log and on the disk."""
+"""The service HTTP_WATCH: measures the lag of the event loop, and logs and stores the counts of refused requests."""
 
 from collections import Counter
 from contextlib import suppress
@@ -11,12 +11,12 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.errors import StorageError
 
-MEASURE_S = 0.5  # between two measurements
+MEASURE_S = 0.5  # the time between two measurements
 FLUSH_MEASUREMENTS = 120  # measurements between two log lines on refusals
 
 
 class LoopLagAndRefusalMonitor:
-    """Measures the event loop's delay while it runs."""
+    """Measures the event loop's lag, and records the refused requests once a minute."""
 
     def __init__(self, metrics: RequestMetrics, refusals: RefusalLog, store: StateManager) -> None:
         self._metrics = metrics
@@ -33,7 +33,8 @@ class LoopLagAndRefusalMonitor:
         """Run until cancelled."""
         while True:
             for _ in range(FLUSH_MEASUREMENTS):
-                self._metrics.record_event_loop_lag(await wait_for_tick(MEASURE_S))
+                lag_s = await wait_for_tick(MEASURE_S)
+                self._metrics.record_event_loop_lag(lag_s)
                 beat()
             self._refusals.flush()
             await self.save_refusal_counts()

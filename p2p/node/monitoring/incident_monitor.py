@@ -39,7 +39,9 @@ from ringrift_core.errors import RingriftError
 POLL_S = 1.0
 POLL_TIMEOUT_S = 90.0  # longer than two writes to the database may take
 FINAL_SAVE_S = 5.0
-KIND, NAME = "monitor/1", "state"  # of the record in the node's database
+# The kind and name of the monitor's record in the node's database.
+KIND = "monitor/1"
+NAME = "state"
 
 logger = logging.getLogger(__name__)
 
@@ -54,29 +56,33 @@ class IncidentMonitor:
     """The incidents of one node. Run `services` inside `restore_and_save_history`."""
 
     def __init__(self, node: Node, board: StatusCache, link: Callable[[], str]) -> None:
-        """`link` returns the URL at which people reach this node, or ""."""
-        self._local = local = node.local
+        """Build the monitor and its notifier. `link` returns the URL at which people reach this node, or ""."""
+        local = node.local
+        self._local = local
         self._voters = node.voters
         self._board = board
         self._store = node.link.basics.store
         self._gossip = node.gossip
         self._is_guest = node.link.basics.is_guest
+
         self._reachability = Reachability(local.name, local.membership)
         self._detector = OutageDetector()
         self._tracker = IncidentTracker()
         self._outages: list[Condition] = []
         self._paused: set[str] = set()
+
         self._history = IncidentHistory(local.router, self._store)
         self._saved = _SavedMonitorState()
         self._leader = ""
         self._save_error = ""
+
         sender = ClusterNotificationSender(local, node.link.calls, board, self._detector, link)
         self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
 
     @property
     def services(self) -> list[Service]:
-        """Saving is a service of its own, so that a hanging disk delays no notification."""
+        """The monitor's services. Saving has its own, so that a hanging disk delays no notification."""
         return [
             periodic_service("INCIDENTS", POLL_S, self._update_incidents, timeout_s=POLL_TIMEOUT_S),
             periodic_service("INCIDENT_HISTORY", POLL_S, self._save, timeout_s=POLL_TIMEOUT_S),
@@ -85,19 +91,25 @@ class IncidentMonitor:
 
     @asynccontextmanager
     async def restore_and_save_history(self) -> AsyncIterator[None]:
-        """Continue where the previous run ended, and record a clean shutdown afterwards; StorageError."""
+        """Continue where the previous run ended, and record a clean shutdown when the block ends.
+
+        Raise StorageError if the history cannot be read.
+        """
         self._tracker.open = await self._history.restore()
+        records = await self._store.load_records(KIND)
         try:
-            self._saved = _SavedMonitorState.model_validate_json((await self._store.load_records(KIND)).get(NAME, "{}"))
+            self._saved = _SavedMonitorState.model_validate_json(records.get(NAME, "{}"))
         except ValidationError as error:
             logger.warning("the notification log is unreadable, so notifications may be repeated: %s", error)
         self._leader = self._saved.leader
         self.notifier.merge_sent_logs(self._saved.notified)
-        if self._saved.is_running:
+
+        if self._saved.is_running:  # the previous run crashed; its last resource sample shows roughly when
             samples = await self._store.samples()
             down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
             payload = {"node_id": self._local.name, "down_seconds": down_s}
             self._history.publish_and_retain(NodeRestartedAfterCrash, payload)
+
         try:
             yield
         finally:
@@ -124,11 +136,13 @@ class IncidentMonitor:
         if not self._is_guest:  # a guest sees only a part of the cluster
             self._outages = self._detector.update(now, self._observe_connectivity())
         self._record_leader_change()
+
         has_quorum = not self._voters.cluster_write_problem
         members = local.state.members
         unreachable = self._reachability.unreachable
         observer = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
         changes = self._tracker.update(now, self._collect_problems(), observer)
+
         for change in changes:
             self._record_incident(change)
         for kind, text in summarize_changes(filter(_should_show_in_terminal, changes)):
@@ -138,25 +152,27 @@ class IncidentMonitor:
                 self._board.log_activity_line(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
 
     def _collect_problems(self) -> list[Condition]:
-        """Informational conditions are routine and are left out, except for outages."""
+        """Collect the conditions that can become incidents: all outages, and others that need attention."""
         conditions = (*self._local.member_conditions, *self._local.conditions.active)
         problems = (condition for condition in conditions if condition.needs_attention)
         return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
     def _observe_connectivity(self) -> MemberReachability:
         local = self._local
-        contact = self._reachability
+        reachability = self._reachability
         unfit = self._local.unfit_nodes
         disconnected = self._voters.unresponsive_voters if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
-        contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
-        self._paused &= contact.unreachable  # a silent node no longer reports that it is paused
+        reachability.update(
+            local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected
+        )
+        self._paused &= reachability.unreachable  # a silent node no longer reports that it is paused
         self._paused |= {node for node, reason in unfit.items() if infer_reason_code("", reason) in INTENDED}
         return MemberReachability(
             local.state,
-            reachable=contact.reachable,
-            unreachable=contact.unreachable,
-            stopped=contact.stopped,
+            reachable=reachability.reachable,
+            unreachable=reachability.unreachable,
+            stopped=reachability.stopped,
             paused=self._paused,
             unschedulable=unfit,
             disconnected_voters=self._voters.unresponsive_voters,

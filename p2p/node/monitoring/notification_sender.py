@@ -59,7 +59,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return self._node.is_leader
 
     def notify_after_s(self, condition: Condition, /) -> float | None:
-        """Restarts get time to finish."""
+        """Return how long a condition must hold before it is sent, or None. Restarts get time to finish."""
         if condition.type is ConditionType.NODE_DOWN:
             return NOTIFY_AFTER_S
         if _is_routine_for_rentals(condition, self._node.state):
@@ -67,7 +67,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
-        """The champions that were promoted or rated since this node started, unless an old leader announced them."""
+        """Yield the promotions and ratings since this node started, unless an older release's leader announced them."""
         for game in self._board.status.games:
             champion = game.champion
             if champion is None:
@@ -80,17 +80,18 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
                 yield Notification("champion", f"{game.game}: champion {describe_strength(champion)}.", entries)
 
     async def sync_sent_logs(self, notifier: Notifier, /) -> Collection[str]:
-        """Exchange logs with the other senders; returns the receivers of those with a higher rank."""
+        """Exchange logs with the other senders, and return the receivers that a higher-ranked sender serves."""
         senders = rank_senders(self._node.state)
         if self.name not in senders:
             return notifier.sent_logs.logs.keys()
         peers = (peer for peer in senders if peer != self.name)
         receivers = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
-        return {digest for digests in receivers[: senders.index(self.name)] for digest in digests}
+        own_rank = senders.index(self.name)
+        return {digest for digests in receivers[:own_rank] for digest in digests}
 
     async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
-        own = notifier.sent_logs
-        body = own.model_dump_json(exclude_defaults=True).encode()
+        own_logs = notifier.sent_logs
+        body = own_logs.model_dump_json(exclude_defaults=True).encode()
         try:
             content = await self._calls.request(
                 peer, "POST", ROUTE, body, timeout_s=CALL_TIMEOUT_S, bytes_max=LOGS_BYTES_MAX
@@ -102,7 +103,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
             is_old = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
             if is_old and peer == rank_senders(self._node.state)[0]:
                 self._announced_until = self._node.clock()
-            return own.logs.keys() if is_old else ()
+            return own_logs.logs.keys() if is_old else ()
         notifier.merge_sent_logs(response)
         return response.logs.keys()
 
@@ -116,7 +117,7 @@ def _is_routine_for_rentals(condition: Condition, state: ClusterState) -> bool:
 
 
 def rank_senders(state: ClusterState) -> list[str]:
-    """The nodes that may notify: the leader, the other voters, then the owner's other nodes."""
+    """Rank the nodes that may notify: the leader, the other voters, then the owner's other nodes."""
     leader = [state.roles[LEADER].node] if LEADER in state.roles else []
     others = sorted((member.spot, member.node) for member in state.members.values() if not member.is_guest)
     return list(dict.fromkeys([*leader, *state.voters, *(node for _, node in others)]))[:SENDERS_MAX]

@@ -16,7 +16,7 @@ from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.gossip.member_record import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
 from p2p.membership.liveness.heartbeat_sender import RoundTripAndSkew
 
-ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
+ROOT_CHANGE_S = 0.2  # a new manifest root travels to all members, so each member adds this much to the time between two
 
 
 class SelfReporter:
@@ -27,13 +27,13 @@ class SelfReporter:
         self._node = pipeline.node
         self._exchange = exchange
         self._monotonic = monotonic
-        self._sent = b""
+        self._sent_root = b""
         self._sent_at = 0.0
 
     # ---- by gossip, to all: where it is, how well it is, what it holds ----
 
     def build_gossip_record(self) -> NodeMetadata:
-        """The content of the gossip record as of now."""
+        """Build the current content of the gossip record."""
         addresses = self._node.own_record.addresses
         health, cause = self._current_health()
         return NodeMetadata(
@@ -46,30 +46,33 @@ class SelfReporter:
         )
 
     def _current_health(self) -> tuple[MemberHealth, str]:
-        found = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
-        if found.status == "failing":
+        health = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
+        if health.status == "failing":
             return MemberHealth.FAILING, "services"
         if self._node.machine.pause.reason:
             return MemberHealth.DEGRADED, "paused"
         if self._node.name in self._node.unfit_nodes:
             return MemberHealth.DEGRADED, "no room for jobs"
-        return (MemberHealth.DEGRADED, "services") if found.degraded else (MemberHealth.OK, "")
+        return (MemberHealth.DEGRADED, "services") if health.degraded else (MemberHealth.OK, "")
 
     def _throttled_manifest_root(self) -> bytes:
-        """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
+        """Return the root hash of this node's file list, which changes at a limited rate.
+
+        It is empty in a large cluster, where only the node's neighbours read the list.
+        """
         if is_large_cluster(self._node.state):
             return b""
         root = bytes.fromhex(self._exchange.manifest_root)
         now = self._monotonic()
-        if root != self._sent and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
-            self._sent = root
+        if root != self._sent_root and now - self._sent_at >= ROOT_CHANGE_S * len(self._node.state.members):
+            self._sent_root = root
             self._sent_at = now
-        return self._sent
+        return self._sent_root
 
     # ---- by heartbeat, to the leader: its machine and its jobs ----
 
     def build_heartbeat(self, measured: RoundTripAndSkew) -> NodeReport:
-        """The node's report as of now, with what only the leader needs."""
+        """Build a heartbeat: the node's current report, plus what only the leader needs."""
         accused = dict(islice(self._pipeline.files.audit_failures.items(), ACCUSED_MAX))
         conditions = select_forwarded(self._node.conditions.active, self._node.name)
         fields = {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
