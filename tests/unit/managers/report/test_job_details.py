@@ -95,7 +95,7 @@ def test_a_job_that_is_tried_again_later_says_so_in_both_places():
     (wait,) = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now).waits
     why = explain_job_status(cluster.state.jobs.active[job], DispatchContext(cluster.state, cluster.now))
     assert why == "next attempt in 10 s; attempt 1 failed: it broke"
-    assert wait.message == f"{job} is {why}"
+    assert wait.message == f"{job}: {why}"
 
 
 def test_a_job_waits_for_a_node_that_is_fit():
