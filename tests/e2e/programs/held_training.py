@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.programs.held_training MODULE ARGUMENT...`: a node or job whose runs wait for the test.
+"""`python -m tests.e2e.programs.held_training MODULE ARGUMENT...`: a node, a job or `ringrift` with held runs.
 
 A run holds after the step that the test has set, before saving it. Meanwhile it sends heartbeats and can be stopped.
 So a run of some tens of steps is still under way when the test acts, on a host of any speed.
@@ -58,14 +58,22 @@ def await_helpers(rounds, after_step=DilocoCoordinator.after_step):
     after_step(rounds)
 
 
-if __name__ == "__main__":
+def install_holds():
     TrainingSession.train_to_end = train_with_holds
     DilocoCoordinator.after_step = await_helpers
     step_rate.REPORT_EVERY_S = 0.0  # a run admits helpers only once it knows its speed
     torchrun.PYTHON_M = (sys.executable, *HELD)
     launcher.JOB_COMMAND = (*torchrun.PYTHON_M, "ringrift_core.jobs")
+
+
+if __name__ == "__main__":
+    install_holds()
     module = sys.argv.pop(1)
     if module == torchrun.__name__:  # runpy warns of a module that is imported already
         torchrun.main()
+    elif module == "ringrift":
+        from p2p.cli.main import main
+
+        main()
     else:
         runpy.run_module(module, run_name="__main__")

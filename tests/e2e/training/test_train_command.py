@@ -31,11 +31,13 @@ RINGRIFT = Path(sys.executable).parent / "ringrift"
 STEPS = 100
 HELD_STEPS = 30
 KILLS = 2
-RANKS_DIFFER_MAX = 1e-5
+RANKS_DIFFER_MAX = 1e-5  # in the first steps; rounding errors grow, so runs that are compared are held early
 JOB_ON_GPUS = """
 import sys
 from ringrift_core.jobs import __main__ as jobs
 from ringrift_core.jobs import torchrun, training
+from tests.e2e.programs.held_training import install_holds
+install_holds()
 gpus = int(sys.argv.pop())
 torchrun.count_visible_gpus = lambda: gpus
 training.choose_loader_count = lambda _device, _cores: 2  # ranks run another program, and have none
@@ -49,6 +51,12 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=40, seed=3))
     return folder
+
+
+@pytest.fixture(autouse=True)
+def hold(tmp_path, monkeypatch):
+    """No run gets past this step before its test stops it, however fast the host is."""
+    return Hold(tmp_path, monkeypatch, 6)
 
 
 def ringrift(*arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
@@ -89,12 +97,11 @@ def killed_once(asked: TrainingSpec, path: Path, wait_s: float) -> None:
         job.kill()
 
 
-def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_path: Path, data: Path, monkeypatch):
+def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_path: Path, data: Path, hold):
     straight = spec(data, tmp_path / "straight", steps=HELD_STEPS, save_every=5)
     train(straight)
     killed = spec(data, tmp_path / "killed", steps=HELD_STEPS, save_every=5)
     rng, steps = np.random.default_rng(2), [0]
-    hold = Hold(tmp_path, monkeypatch, 0)
     for _ in range(KILLS):
         hold.move_to(steps[-1] + 12)  # two saves at most
         killed_once(killed, tmp_path / "spec.json", 0.1 * rng.random())
@@ -108,7 +115,8 @@ def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_pa
 
 def started(data: Path, out: Path, *options: str) -> "subprocess.Popen[str]":
     """A run in a process group of its own, as a shell starts it; in fp32, since `auto` depends on timing."""
-    command = [str(RINGRIFT), "train", str(data), "--out", str(out), "--size", "nano", "--seed", "3", "--batch", "16"]
+    command = [sys.executable, *HELD, "ringrift", "train", str(data), "--out", str(out)]
+    command += ["--size", "nano", "--seed", "3", "--batch", "16"]
     return subprocess.Popen(
         [*command, "--max-age-hours", "0", "--threads", "1", "--precision", "fp32", "--json", *options],
         stdout=subprocess.PIPE,
@@ -131,12 +139,12 @@ def interrupted(data: Path, out: Path, *options: str) -> dict[str, object]:
 
 
 def test_ctrl_c_saves_and_the_same_command_goes_on(tmp_path: Path, data: Path):
-    asked = spec(data, tmp_path / "stopped", steps=60, save_every=5, ema=0.999)
-    report = interrupted(data, asked.out, "--steps", "60", "--save-every", "5")
+    asked = spec(data, tmp_path / "stopped", steps=20, save_every=5, ema=0.999)
+    report = interrupted(data, asked.out, "--steps", "20", "--save-every", "5")
     assert report["event"] == "stopped"
-    assert report["step"] == read_train_state(asked.out / "state.pt").trainer["step"] < 60
+    assert report["step"] == read_train_state(asked.out / "state.pt").trainer["step"] < 20
     train(asked)  # has the settings that the command had: the run goes on
-    straight = spec(data, tmp_path / "straight", steps=60)
+    straight = spec(data, tmp_path / "straight", steps=20)
     train(straight)
     assert_same_run(straight.out, asked.out)
 
@@ -159,9 +167,9 @@ def differences(one: dict[str, Any], other: dict[str, Any]) -> torch.Tensor:
 
 
 def test_two_ranks_make_the_net_of_one_process_and_ctrl_c_stops_both(tmp_path: Path, data: Path):
-    """Twenty steps at least by two ranks, then Ctrl-C, the rest by one process."""
+    """Five steps at least by two ranks, then Ctrl-C, the rest by one process."""
     ranks = spec(data, tmp_path / "ranks", steps=40, precision="fp32")
-    options = ("--steps", "40", "--save-every", "20", "--precision", "fp32", "--processes", "2")
+    options = ("--steps", "40", "--save-every", "5", "--precision", "fp32", "--processes", "2")
     report = interrupted(data, ranks.out, *options)
     assert isinstance(report["step"], int)
     straight = spec(data, tmp_path / "straight", steps=40, precision="fp32")
@@ -169,7 +177,7 @@ def test_two_ranks_make_the_net_of_one_process_and_ctrl_c_stops_both(tmp_path: P
     first, one, two = tmp_path / "first", straight.out, ranks.out
     train(spec(data, first, steps=40, precision="fp32"), stop_at=1)
     states = [read_train_state(out / "state.pt").trainer for out in (one, two, first)]
-    assert states[0]["step"] == states[1]["step"] >= 20
+    assert states[0]["step"] == states[1]["step"] >= 5
     assert differences(states[0], states[1]).max() <= RANKS_DIFFER_MAX
     assert differences(states[0], states[2]).mean() > 10 * RANKS_DIFFER_MAX, "nets that do not move show nothing"
     train(ranks)  # one process goes on where two were
@@ -232,11 +240,12 @@ def assert_ended(processes: list[psutil.Process]) -> None:
     wait_until(lambda: not any(map(is_alive, processes)), lambda: [*filter(is_alive, processes)], limit_s=60)
 
 
-def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: Path, data: Path):
+def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: Path, data: Path, hold):
     """Each time it gets the signal of a node to its group. The last one trains in one process, with loaders."""
     asked = spec(data, tmp_path / "run", steps=STEPS, batch=12, save_every=1, device="auto")
     steps = [0]
     for gpus in (2, 3, 1):
+        hold.move_to(steps[-1] + 2)
         with job_on(gpus, asked) as run:
             processes = first_saved(run, gpus)
             os.killpg(run.pid, signal.SIGTERM)
