@@ -4,7 +4,7 @@ import ast
 import tomllib
 from pathlib import Path
 
-from tests.tidy import PACKAGES, ROOT, sources
+from tests.tidy import PACKAGES, ROOT, sources, statements
 
 FILE_LINES_MAX = 600
 TEST_FILE_LINES_MAX = 800
@@ -36,7 +36,7 @@ def test_files_are_short():
 def test_functions_are_short():
     found = {}
     for path in sources(*PACKAGES, "benchmarks", "tests"):
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        for node in statements(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 lines = (node.end_lineno or 0) - node.lineno + 1
                 if lines > FUNCTION_LINES_MAX:

@@ -12,7 +12,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from p2p.doctor.machine_checks import TORCH_MIN
-from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources, tracked
+from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources, statements, tracked
 
 LAYERS = {"ringrift_core": 1, "managers": 2, "p2p": 3, "ringrift": 4, "config": 5}
 FOLDER_FILES_MAX = 20
@@ -98,7 +98,7 @@ def swallows(handler: ast.ExceptHandler) -> bool:
 
 
 def handlers_of(text: str) -> list[ast.ExceptHandler]:
-    return [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ExceptHandler)]
+    return [node for node in statements(ast.parse(text)) if isinstance(node, ast.ExceptHandler)]
 
 
 def test_whatever_comes_is_caught_in_five_places_only():
@@ -164,7 +164,7 @@ def test_every_package_says_what_lives_there_and_what_to_open_first():
 
 def renamed(text: str) -> list[str]:
     """Methods that the docstring of a class says to call, and that it does not have."""
-    classes = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ClassDef)]
+    classes = [node for node in statements(ast.parse(text)) if isinstance(node, ast.ClassDef)]
     return [
         f"{it.name}.{name}"
         for it in classes

@@ -5,6 +5,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import cache
 
 from aiohttp import web
 from aiohttp.test_utils import TestServer
@@ -29,6 +30,7 @@ CLUSTER = "c" * 32
 WALL = 1_700_000_000.0
 
 
+@cache
 def node_key(name: str) -> NodeKey:
     """The key of a node of the tests."""
     return NodeKey(hashlib.sha256(name.encode()).digest())
