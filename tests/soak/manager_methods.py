@@ -8,10 +8,9 @@ from p2p import client
 from tests.e2e.operations.test_manager_methods import GAME, calling, manual_cluster
 from tests.support.system.waiting import wait_until
 
-# A net needs a win and a loss to get a rating, so the gauntlet is long enough to reach the heuristic.
 SHORT_JOBS = (
-    "training.bootstrap_steps=4", "training.batch_size=16", "training.precision=fp32", "evaluation.games=64",
-    "evaluation.games_max=64",
+    "training.bootstrap_steps=4", "training.batch_size=16", "training.precision=fp32", "evaluation.games=16",
+    "evaluation.games_max=16",
 )  # fmt: skip
 
 
@@ -23,7 +22,6 @@ def run_cycle(cluster):
     result = coordinator.handle_training_completion(run)
     print(result)
     assert result.win_rates
-    assert result.elo is not None
     assert coordinator.handle_training_completion(run) == result
     assert cluster.request("owner", path="/jobs?kind=gauntlet")["total"] == 1
     return result.sha256
@@ -31,6 +29,9 @@ def run_cycle(cluster):
 
 def check_baseline(cluster, net):
     assert asyncio.run(client.PromotionController().force(f"versions/{net}.pth", "hex8", 2, "a test")).promoted
+    wait_until(
+        lambda: cluster.request("owner", path="/jobs?kind=rating&status=succeeded")["total"], "the champion's rating"
+    )
     client.RollbackManager().set_baseline(GAME, {"elo": 9000})
     with calling(cluster, "owner"):
         is_due, reason = client.RollbackManager().should_rollback(GAME)

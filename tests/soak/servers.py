@@ -213,7 +213,8 @@ def promote(cluster: ProcessCluster, leader: str, net: Path) -> None:
     models.mkdir(exist_ok=True)
     shutil.copy(net, models / net.name)
     wish = {"model_path": net.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "first"}
-    assert "number" in cluster.request(leader, "POST", "/admin/promote", wish)
+    response = cluster.request(leader, "POST", "/admin/promote", wish)
+    assert "number" in response, response
 
 
 def run(folder: Path, order: Sequence[str], apart_s: float) -> JsonResponse:

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.jobs.local.launcher import LocalLauncher
+from managers.jobs.local import launcher
 from p2p.cli.node import main as node_main
 from ringrift_core.jobs import __main__ as job
 from ringrift_core.jobs.runtime.lifecycle import JobControl
@@ -44,7 +44,5 @@ if __name__ == "__main__":
         del sys.argv[1]
         setattr(job, "JobControl", CountingReporter)  # noqa: B010 - mypy refuses to assign to a type
         sys.exit(job.main())
-    defaults = LocalLauncher.__init__.__kwdefaults__ or {}
-    command = (sys.executable, "-m", "tests.soak.programs.counting_node", JOB)
-    setattr(LocalLauncher.__init__, "__kwdefaults__", {**defaults, "command": command})  # noqa: B010
+    launcher.JOB_COMMAND = (sys.executable, "-m", "tests.soak.programs.counting_node", JOB)
     node_main()

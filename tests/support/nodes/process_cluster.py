@@ -18,7 +18,7 @@ import psutil
 
 from p2p.local_cluster.certificate import ensure_certificate_files
 from tests.support.system.ports import free_ports
-from tests.support.system.waiting import poll_interval
+from tests.support.system.waiting import DEADLINE_S, poll_interval
 
 WAIT_S = 180.0
 REQUEST_S = 5.0
@@ -107,11 +107,11 @@ class ProcessCluster:
         return subprocess.run(line, input=typed, capture_output=True, text=True, timeout=WAIT_S, check=False)
 
     def request(self, name: str, method: str = "GET", path: str = "/status", body: object = None) -> JsonResponse:
-        """What a node answers; {} where it does not."""
+        """A node's response, or {} without one. Tests poll with GET but send a write once, so it may take longer."""
         content = None if body is None else json.dumps(body)
         with (
             suppress(OSError, http.client.HTTPException, ValueError),
-            closing(self.connection(name, REQUEST_S)) as connection,
+            closing(self.connection(name, REQUEST_S if method == "GET" else DEADLINE_S)) as connection,
         ):
             connection.request(method, path, content)
             response: JsonResponse = json.loads(connection.getresponse().read())
