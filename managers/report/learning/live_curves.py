@@ -6,7 +6,7 @@ each node since its start, at a decreasing rate, so that a curve has at most POI
 
 from collections.abc import Iterator
 
-from managers.report.learning.net_history import win_rate_thresholds
+from managers.report.learning.gate_reports import win_rate_thresholds
 from managers.report.status_records import GameStatus, JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.records.base import StateRecord

@@ -7,8 +7,9 @@ from aiohttp import web
 
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.rental.spending_history import read_spending
-from managers.report.learning import training_curves
+from managers.report.learning.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning.live_curves import build_live_curves
+from managers.report.learning.training_curves import LearningCurves, build_learning_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.query_params import parse_game_param
@@ -26,22 +27,22 @@ def curves_handlers(source: NodeFacade) -> Handlers:
         gate = gauntlet_options(source.settings)
         return await build_response_in_thread(partial(build_live_curves, source.state, game, samples, gate))
 
-    def load(request: web.Request) -> training_curves.LearningCurves:
+    def load(request: web.Request) -> LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        return training_curves.build_learning_curves(source.state, game, read_spending(source.folder))
+        return build_learning_curves(source.state, game, read_spending(source.folder))
 
     async def as_json(request: web.Request) -> web.Response:
         return await build_response_in_thread(partial(load, request))
 
     async def as_csv(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        content = await asyncio.to_thread(training_curves.encode_csv, history)
+        content = await asyncio.to_thread(encode_csv, history)
         return _download_response(content, f"{history.game}-curves.csv", "text/csv")
 
     async def as_tensorboard(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
-        content = await asyncio.to_thread(training_curves.encode_tensorboard, history)
-        return _download_response(content, training_curves.tensorboard_filename(history.game))
+        content = await asyncio.to_thread(encode_tensorboard, history)
+        return _download_response(content, tensorboard_filename(history.game))
 
     return {
         "GET /curves": curves,

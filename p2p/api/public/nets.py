@@ -12,7 +12,8 @@ from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
 from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, UnknownNetError, resolve_net
-from managers.report.learning import net_history as provenance
+from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
+from managers.report.learning.lineage import trace_lineage
 from managers.report.learning.listings import list_model_rows
 from managers.report.learning.records import GateReport, ModelRow, NetAncestor
 from managers.runtime.live_settings import list_cluster_games
@@ -104,7 +105,7 @@ class NetProvenanceLookup:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state = self._source.state
         game = row.game
-        found = await run_in_thread(lambda: provenance.gate_report_from_state(state, game, row.sha256))
+        found = await run_in_thread(lambda: gate_report_from_state(state, game, row.sha256))
         if found is not None:
             return found
         net = state.learner(game).nets.get(row.sha256)
@@ -112,7 +113,7 @@ class NetProvenanceLookup:
         if stem is None:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
-            return await run_in_thread(lambda: provenance.gate_report_from_file(self._source.folder, game, stem))
+            return await run_in_thread(lambda: gate_report_from_file(self._source.folder, game, stem))
         found_file = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
@@ -124,7 +125,7 @@ class NetProvenanceLookup:
         """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
         state = self._source.state
         registry = self._source.registry
-        chain = await run_in_thread(lambda: provenance.trace_lineage(state, registry, row.game, row.sha256))
+        chain = await run_in_thread(lambda: trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:

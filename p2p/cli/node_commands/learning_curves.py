@@ -33,8 +33,9 @@ def curves(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
-    from managers.report.learning import training_curves as export
+    from managers.report.learning.curve_export import encode_csv
     from managers.report.learning.live_curves import LiveCurves
+    from managers.report.learning.training_curves import LearningCurves
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):
@@ -42,13 +43,13 @@ def curves(
     node = resolve_node_target(url, data_dir)
     game = str(ConfigKey.parse_typed(game or parse_response(LiveCurves, call_node(node, "/curves")).game))
     content = call_node(node, f"/curves/{game}")
-    history = parse_response(export.LearningCurves, content)
+    history = parse_response(LearningCurves, content)
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)
     if csv == Path("-"):
-        typer.echo(export.encode_csv(history), nl=False)
+        typer.echo(encode_csv(history), nl=False)
     elif csv is not None:
-        _write_export_file(csv, export.encode_csv(history))
+        _write_export_file(csv, encode_csv(history))
     if tensorboard is not None:
         export_tensorboard(tensorboard, game, history)
     if as_json:
@@ -59,7 +60,7 @@ def curves(
 
 def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> None:
     """Replace a game's events. An open TensorBoard never rereads a file, but moves on to one that sorts later."""
-    from managers.report.learning.training_curves import encode_tensorboard, tensorboard_filename
+    from managers.report.learning.curve_export import encode_tensorboard, tensorboard_filename
     from ringrift_core.errors import StorageError
 
     first = logdir / game / tensorboard_filename(game)

@@ -12,9 +12,10 @@ from managers.rental.spending_history import SpendingHistory, read_spending
 from managers.report.diagnostics.advice import build_advice
 from managers.report.job_details import JobFilter, list_job_rows
 from managers.report.learning.champion_eta import EtaEstimator
+from managers.report.learning.gate_reports import gate_report_from_state
+from managers.report.learning.lineage import trace_lineage
 from managers.report.learning.listings import list_model_rows
 from managers.report.learning.live_curves import build_live_curves
-from managers.report.learning.net_history import gate_report_from_state, trace_lineage
 from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import build_learning_curves
 from managers.report.node_status import StatusInputs, build_node_status

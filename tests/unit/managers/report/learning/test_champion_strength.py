@@ -11,9 +11,10 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory
 from managers.report.diagnostics.advice import build_advice
 from managers.report.learning.champion_strength import RATING_WAIT_MAX_S, RatingWait
+from managers.report.learning.curve_export import CSV_COLUMNS, encode_csv
+from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
 from managers.report.learning.listings import list_elo_rows, list_model_rows
-from managers.report.learning.net_history import gate_report_from_file, gate_report_from_state
-from managers.report.learning.training_curves import CSV_COLUMNS, build_learning_curves, encode_csv
+from managers.report.learning.training_curves import build_learning_curves
 from managers.state.commands import HaltAll
 from managers.state.records.tasks import AblationResult
 from p2p.api.prometheus_collector import render_metrics

@@ -12,12 +12,8 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger
 from managers.rental.spending_history import POINTS_MAX, SpendingHistory, read_spending
-from managers.report.learning.training_curves import (
-    build_learning_curves,
-    encode_csv,
-    encode_tensorboard,
-    tensorboard_filename,
-)
+from managers.report.learning.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
+from managers.report.learning.training_curves import build_learning_curves
 from managers.state.commands import FinalizeUpgrade
 from managers.state.records.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.cli.node_commands.learning_curves import export_tensorboard
