@@ -70,12 +70,12 @@ class _ReceiverState:
     has_waited: bool = False
     failures: int = 0
     error: str = ""
-    undelivered: str = ""
+    undelivered: Notification | None = None  # the first message that failed since the last success
 
     def reset(self) -> None:
         self.has_waited = False
         self.failures = 0
-        self.undelivered = ""
+        self.undelivered = None
 
 
 class Notifier:
@@ -177,8 +177,9 @@ class Notifier:
             if merge_notification_logs(log, notification.entries) != log
         ]
         due += plan_notifications(self._clock(), self._tracker, log, delay_s)
-        if not due and receiver.undelivered:
-            return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]
+        if not due and receiver.undelivered is not None:
+            text = f"Delayed, and possibly out of date: {receiver.undelivered.text}"
+            return [Notification(receiver.undelivered.kind, text, entries={})]
         return due
 
     async def _deliver(self, receiver: _ReceiverState, notification: Notification) -> bool:
@@ -186,11 +187,11 @@ class Notifier:
         if delivery.delivered:
             receiver.log = merge_notification_logs(receiver.log, notification.entries)
             receiver.failures = 0
-            receiver.undelivered = ""
+            receiver.undelivered = None
             return True
         if not receiver.failures:
             logger.warning("%s %s; retrying this message: %s", delivery.receiver, delivery.detail, notification.text)
-            receiver.undelivered = notification.text
+            receiver.undelivered = notification
         receiver.failures += 1
         receiver.error = delivery.detail
         return False

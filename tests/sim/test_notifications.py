@@ -372,3 +372,17 @@ def test_a_slow_first_election_opens_no_incident_but_a_missing_quorum_does():
         assert slow.update(now, [failing], TrackerContext("a", has_quorum=now >= 90)) == []
         alone.update(now, [failing, lost], TrackerContext("a", has_quorum=False))
     assert list(alone.open.values()) == [lost]
+
+
+@virtual
+async def test_a_delayed_announcement_keeps_its_kind(world):
+    await world.form()
+    world.broken = {"notify.url"}
+    world.status.games = (game_status(champion=champion_status(0).model_copy(update={"since": clock()})),)
+    await sleep(30)
+    world.status.games = (game_status(champion=champion_status(0, kind="rollback")),)
+    world.broken = set()
+    await sleep(100)
+    (payload,) = world.payloads
+    assert payload["text"].startswith("Delayed")
+    assert payload["kind"] == "champion"
