@@ -207,6 +207,7 @@ class StateManager:
     # ---- on the thread of the file ----
 
     def _run_store_thread(self, opening: _StoreCall) -> None:
+        batch = [opening]
         try:
             warning = self._store.open()
             with self._queue_changed:
@@ -216,6 +217,10 @@ class StateManager:
                 self._execute_batch(batch)
         except RingriftError as error:
             opening.fail(error)
+        except Exception as error:
+            for call in batch:  # calls that already have their result keep it
+                call.fail(StorageError(f"{self._store.path}: internal error: {error!r}; restart the node"))
+            raise
         finally:
             self._store.close()
             self._request_close()

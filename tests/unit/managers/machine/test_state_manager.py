@@ -448,3 +448,12 @@ def test_an_opening_that_hangs_is_given_up(path: Path, monkeypatch: pytest.Monke
             during(path, nothing)
     finally:
         go.set()
+
+
+def test_a_crash_of_the_thread_fails_the_call_in_progress_without_blaming_the_disk(path, monkeypatch):
+    reported = threading.Event()
+    monkeypatch.setattr(threading, "excepthook", lambda _: reported.set())
+    monkeypatch.setattr(NodeStore, "read_metadata", lambda _: 1 / 0)
+    with pytest.raises(StorageError, match="internal error: ZeroDivisionError"):
+        during(path, lambda state: state.load_state())
+    assert reported.wait(state_manager.CALL_TIMEOUT_S)
