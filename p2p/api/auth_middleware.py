@@ -51,9 +51,9 @@ SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
 UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
-BODY_S = 10.0  # to receive a whole request body
+BODY_S = 10.0  # time limit for receiving a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
-BODY_ERROR_CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # by status; others are bad_body
+BODY_ERROR_CODES = {408: "slow_body", 413: "too_large", 415: "encoded_body"}  # other statuses get bad_body
 NEEDS_TOKEN = "authentication required: Authorization: Bearer TOKEN"  # noqa: S105 - a message
 SET_ADMIN_TOKEN = f"; requests through a proxy always need a token, so start the node with {ADMIN_VARIABLE}"
 USE_HTTP_1_1 = "; HTTP/1.0 counts as coming through a proxy, so programs on the node's machine should use HTTP/1.1"
@@ -67,16 +67,16 @@ class AuthDependencies:
     credentials: Credentials
     sessions: BrowserSessions
     refusals: RefusalLog
-    names: frozenset[str]  # accepted in `Host`, besides loopback and IP addresses; lower case, no port
+    names: frozenset[str]  # host names (lower case, no port) that `Host` may have, besides loopback and IPs
     wall: Callable[[], float]  # unix seconds
     monotonic: Callable[[], float]
     verifier: RequestVerifier | None = None  # None: signed requests of other nodes are refused
     epoch: Callable[[], int] = lambda: 0
     body_s: float = BODY_S
-    cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # for tokens other than the node's own
+    cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)  # checks cluster-wide tokens
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
     fence: OutdatedNodeFence = field(default_factory=OutdatedNodeFence)
-    no_handler_message: Callable[[], str] = lambda: NO_PATH  # for a known route that this server does not serve
+    no_handler_message: Callable[[], str] = lambda: NO_PATH  # the error text for a known route that has no handler here
 
 
 class RequestRefusedError(RequestError):
@@ -90,7 +90,10 @@ class RequestRefusedError(RequestError):
 
 
 def auth_middleware(gate: AuthDependencies) -> Middleware:
-    """The middleware; it goes directly inside `error_middleware`."""
+    """Return the middleware that authenticates and authorizes requests.
+
+    It must be installed directly inside `error_middleware`.
+    """
     proxies = LocalProxyDetector(gate.monotonic)
 
     @web.middleware
@@ -98,7 +101,8 @@ def auth_middleware(gate: AuthDependencies) -> Middleware:
         peer = await _classify_connection(gate, proxies, request)
         try:
             host = _validate_host_header(gate, request, peer)
-            if request.method == "OPTIONS" and (methods := allowed_methods(_path_without_query(request))):
+            methods = allowed_methods(_path_without_query(request)) if request.method == "OPTIONS" else []
+            if methods:
                 return web.Response(status=204, headers={"Allow": ",".join(methods)})  # for haproxy's health check
             await _authorize_request(gate, request, peer, host)
             if SENDER in request:
@@ -130,17 +134,21 @@ async def _handle_unless_too_old(
     check()
     response = await handler(request)
     if not response.prepared:
-        check()  # a long poll that began before the finalization would deliver it
+        check()  # the schema may have been finalized during a long poll
     return response
 
 
 async def _classify_connection(
     auth: AuthDependencies, proxies: LocalProxyDetector, request: web.Request
 ) -> ConnectionEndpoints:
-    """Where a request comes from; one that a proxy may have passed on is never local, with or without its headers."""
+    """Return where a request comes from.
+
+    A request that a proxy may have passed on never counts as local, even if it has no proxy headers.
+    """
     peer = classify_connection(request.transport, request.headers)
     if peer.kind is ConnectionLocality.OUTSIDE:
         return peer
+
     # neither a signed request nor a health check gets any right from its connection
     is_by_connection = ENVELOPE_HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
     is_proxied = (
@@ -165,6 +173,8 @@ async def _authorize_request(
     """Check a request and store its principal in it, or raise RequestRefusedError."""
     route = _match_route(auth, request)
     is_read = not _is_write_request(request)
+
+    # Another website must not make a visitor's browser change anything.
     origins = request.headers.getall("Origin", ())
     sites = request.headers.getall("Sec-Fetch-Site", ())
     page = classify_page_origin(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
@@ -174,6 +184,8 @@ async def _authorize_request(
         raise _refusal_error("bad_body", 400, "a GET or HEAD request must not have a body")
     request[PEER] = peer
     request[PAGE] = page
+
+    # Identify the caller by its credential, or else by its connection, and check that it may use the route.
     grant = await _authenticate(auth, request, route, page)
     principal = _implicit_principal(auth, peer, page, is_read=is_read) if grant is None else grant.principal
     if principal not in route.principals:
@@ -184,6 +196,8 @@ async def _authorize_request(
         raise _refusal_error("not_allowed", 403, f"{principal} may not {request.method} {route.pattern}")
     if not is_read:
         await _validate_json_body(auth, request, route)
+
+    # Record the caller for the handler, and for the limits on connections.
     request[PRINCIPAL] = principal
     if grant is not None:
         request[GRANT] = grant
@@ -194,13 +208,15 @@ async def _authorize_request(
 
 
 def _validate_host_header(auth: AuthDependencies, request: web.Request, peer: ConnectionEndpoints) -> HostHeader:
-    """The `Host` of a request; RequestRefusedError unless it is a name of this node or an IP address.
+    """Parse the `Host` header, and raise RequestRefusedError unless it is a name of this node or an IP address.
 
-    A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
-    the node does not know its outer one. Browsers always send a `Host`; health checks in HTTP/1.0 may not.
+    A page of another site can reach this node through its own host name, but not through an IP address. Every IP
+    address is accepted, because a node behind a router does not know its public one. Browsers always send a `Host`, but
+    health checks in HTTP/1.0 may not.
     """
     if request.version < HttpVersion11 and "Host" not in request.headers:
         return HostHeader(peer.own_address, peer.own_port)
+
     host = parse_host_header(request.headers.getall("Host", ()), request.scheme)
     on_socket = not peer.own_address
     names = SOCKET_NAMES if on_socket else auth.names | LOOPBACK_NAMES
@@ -211,7 +227,10 @@ def _validate_host_header(auth: AuthDependencies, request: web.Request, peer: Co
 
 
 def _match_route(auth: AuthDependencies, request: web.Request) -> Route:
-    """The request's entry in the route table; RequestRefusedError unless aiohttp has matched the same route."""
+    """Return the request's entry in the route table.
+
+    Raises RequestRefusedError unless aiohttp has matched the same route.
+    """
     path = _path_without_query(request)
     route = find_route(request.method, path)
     resource = request.match_info.route.resource
@@ -221,6 +240,7 @@ def _match_route(auth: AuthDependencies, request: web.Request) -> Route:
         and strip_param_names(resource.canonical) == strip_param_names(route.pattern)
     ):
         return route
+
     methods = allowed_methods(path)
     if route is None and methods:
         allow = {"Allow": ",".join(methods)}
@@ -231,7 +251,10 @@ def _match_route(auth: AuthDependencies, request: web.Request) -> Route:
 async def _authenticate(
     auth: AuthDependencies, request: web.Request, route: Route, page: PageOriginKind
 ) -> AccessGrant | None:
-    """What the request's credential allows; None without a credential, RequestRefusedError for a wrong one."""
+    """Return what the request's signature, token or session cookie allows, or None if it has none of them.
+
+    Raises RequestRefusedError if the credential is wrong.
+    """
     envelopes = request.headers.getall(ENVELOPE_HEADER, ())
     bearers = request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
@@ -241,6 +264,7 @@ async def _authenticate(
     if bearers:
         token = parse_bearer_token(bearers[0])
         return await _authenticate_bearer(auth, request[PEER], route, token)
+
     name = session_cookie_name(request)
     cookie = request.cookies.get(name)
     if cookie is None or route.principals == EVERYBODY:
@@ -257,9 +281,10 @@ async def _authenticate(
 async def _authenticate_bearer(
     auth: AuthDependencies, peer: ConnectionEndpoints, route: Route, token: str | None
 ) -> AccessGrant | None:
-    """What a token allows; None for one that a user of this machine sends and that only the leader can check.
+    """Return what a bearer token allows, or raise RequestRefusedError.
 
-    A node without an admin token accepts commands from all local users, so the request counts as having no token.
+    Returns None if a local user sends a token that only the leader can check. A node without an admin token accepts
+    commands from all local users, so that request counts as having no token.
     """
     try:
         return await authenticate_token(auth, token)
@@ -274,56 +299,77 @@ async def _authenticate_signature(
 ) -> AccessGrant:
     if auth.verifier is None:
         raise _refusal_error("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
+
     content = await _read_limited_body(auth, request, route)
     call = SignedRequestParts.of(request.method, request.raw_path, content)
     epoch = auth.epoch() if route.forwarded else 0  # an old epoch is refused only on the leader's routes
-    found = auth.verifier.check(call, header, now=auth.wall(), epoch=epoch)
-    if isinstance(found, Refusal):
-        raise RequestRefusedError(found, CHALLENGE if found.status == 401 else None)
-    if not route.guests and found.is_guest:
+    sender = auth.verifier.check(call, header, now=auth.wall(), epoch=epoch)
+    if isinstance(sender, Refusal):
+        raise RequestRefusedError(sender, CHALLENGE if sender.status == 401 else None)
+    if not route.guests and sender.is_guest:
         raise _refusal_error("not_allowed", 403, f"guests may not {request.method} {route.pattern}")
-    request[SENDER] = found.node_id
-    return AccessGrant(found.principal, auth.verifier.validity(found.node_id))
+
+    request[SENDER] = sender.node_id
+    return AccessGrant(sender.principal, auth.verifier.validity(sender.node_id))
 
 
 async def authenticate_token(auth: AuthDependencies, token: str | None) -> AccessGrant:
-    """What a token allows; RequestRefusedError for a missing or unknown token."""
-    if token is not None and (principal := auth.credentials.authenticate(token)) is not None:
+    """Return what a token allows.
+
+    Raises RequestRefusedError for a missing or unknown token.
+    """
+    if token is None:
+        raise _wrong_token_error()
+    principal = auth.credentials.authenticate(token)
+    if principal is not None:
         # The grant is valid until the token file changes
         return AccessGrant(principal, lambda: auth.credentials.authenticate(token) is principal)
-    grant = None if token is None else await auth.cluster.authenticate(token)
+
+    grant = await auth.cluster.authenticate(token)
     if grant is None:
-        raise _refusal_error("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
+        raise _wrong_token_error()
     return grant
 
 
+def _wrong_token_error() -> RequestRefusedError:
+    return _refusal_error("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
+
+
 def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
-    """Whose permissions the sender of a request to an open route has on other routes, admin routes included."""
+    """Return the principal that the caller of an open route would have on protected routes, such as /admin."""
     has_credential = ENVELOPE_HEADER in request.headers or "Authorization" in request.headers
     if has_credential or request[PAGE] is PageOriginKind.FOREIGN:
         return request[PRINCIPAL]
+
     session = auth.sessions.authenticate(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
     if session is not None:
         return session.principal
-    found = _implicit_principal(auth, request[PEER], request[PAGE], is_read=False)
+
+    principal = _implicit_principal(auth, request[PEER], request[PAGE], is_read=False)
     needs_token = auth.credentials.admin is None and auth.cluster.has_admin_token
-    return Principal.OBSERVER if found is Principal.ADMIN and needs_token else found
+    return Principal.OBSERVER if principal is Principal.ADMIN and needs_token else principal
 
 
 def session_cookie_name(request: web.Request) -> str:
-    """The name of this node's session cookie, which depends on the port that the request came to."""
+    """Return the name of this node's session cookie, which depends on the port that the request came to."""
     return cookie_name(request[PEER].own_port)
 
 
 def cookie_path(peer: ConnectionEndpoints) -> str:
-    """The path of the session cookie; none behind a proxy, where browsers then use the prefix that the node is at."""
+    """Return the path of the session cookie.
+
+    Behind a proxy the path is empty, so that browsers use the prefix under which the proxy serves the node.
+    """
     return "" if peer.proxied else "/"
 
 
 def _implicit_principal(
     auth: AuthDependencies, peer: ConnectionEndpoints, page: PageOriginKind, *, is_read: bool
 ) -> Principal:
-    """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
+    """Derive the principal of a request without a credential from its kind of connection.
+
+    A page of another site always gets ANYBODY.
+    """
     if page is PageOriginKind.FOREIGN or peer.kind is ConnectionLocality.OUTSIDE:
         return Principal.ANYBODY
     if peer.kind is ConnectionLocality.SOCKET:

@@ -58,15 +58,19 @@ class DashboardBundle:
 
 
 def dashboard_file_handlers(*, keep: bool = True) -> Handlers:
-    """The handlers, by route. The files are read at the first request; without `keep` at each one, for development."""
-    known: list[DashboardBundle] = []
+    """Return the handlers, by route.
+
+    The files are read at the first request. With `keep=False`, which is for development, they are read every time.
+    """
+    dashboard: DashboardBundle | None = None
 
     async def serve_file(request: web.Request, name: str) -> web.Response:
-        if not known or not keep:
-            known[:] = [await asyncio.to_thread(lambda: DashboardBundle(load_dashboard_files()))]
-        (dashboard,) = known
+        nonlocal dashboard
+        if dashboard is None or not keep:
+            dashboard = await asyncio.to_thread(lambda: DashboardBundle(load_dashboard_files()))
         if name not in dashboard.files:
             raise RequestError("the dashboard has no such file", 404)
+
         # A page that was opened before an upgrade requests another version: it gets the current files, uncached.
         is_immutable = request.match_info.get("version") == dashboard.version
         caching = CACHE_FOREVER if is_immutable else CACHE_REVALIDATE
@@ -95,7 +99,7 @@ def dashboard_file_handlers(*, keep: bool = True) -> Handlers:
 
 
 def load_dashboard_files(folder: Path = FOLDER) -> Mapping[str, StaticFile]:
-    """All files that browsers may request, by their path below the folder."""
+    """Return all files that browsers may request, by their path below the folder."""
     paths = [path for path in sorted(folder.rglob("*")) if path.suffix in TYPES]
     return {
         path.relative_to(folder).as_posix(): _build_static_file(TYPES[path.suffix], path.read_bytes()) for path in paths
@@ -108,10 +112,10 @@ def _build_static_file(content_type: str, content: bytes) -> StaticFile:
 
 
 def _static_file_response(request: web.Request, file: StaticFile, caching: str) -> web.Response:
-    """The file, or 304 when the browser has it already."""
+    """Respond with the file, or with 304 if the browser has it already."""
     headers = {**HEADERS, "Cache-Control": caching}
-    known = request.if_none_match or ()
-    if any(it.value in {file.digest, "*"} for it in known):
+    cached_etags = request.if_none_match or ()
+    if any(etag.value in {file.digest, "*"} for etag in cached_etags):
         response = web.Response(status=304, headers=headers)
     else:
         accepts_gzip = "gzip" in request.headers.get("Accept-Encoding", "").lower()
@@ -123,5 +127,5 @@ def _static_file_response(request: web.Request, file: StaticFile, caching: str) 
         )
         if accepts_gzip:
             response.headers["Content-Encoding"] = "gzip"
-    response.etag = ETag(file.digest, is_weak=True)  # weak: the compressed file has the same one
+    response.etag = ETag(file.digest, is_weak=True)  # weak, because the plain and the compressed file share it
     return response

@@ -42,11 +42,11 @@ from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.address_parsing import is_loopback_host
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
-RESPONSE_S = 60.0  # for the leader's response
+RESPONSE_S = 60.0  # how long to wait for the leader's response
 CONNECT_S = 4.0
-SUSPECT_LEADER_S = 0.5  # without a response, after which the leader is suspected
+SUSPECT_LEADER_S = 0.5  # the leader is suspected if it has not responded after this time
 RESPONSE_BYTES_MAX = 4 << 20
-CONCURRENT_MAX = 64  # requests that are forwarded at the same time
+CONCURRENT_MAX = 64  # most requests that are forwarded at the same time
 ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
 NO_TOKENS = Credentials()
 Translate = Callable[[bytes], Awaitable[bytes]]
@@ -61,9 +61,9 @@ async def keep_body_unchanged(content: bytes) -> bytes:
 class ForwardedBodyRewriters:
     """Converts bodies between names that only this node knows and names that all nodes know."""
 
-    request: Translate = keep_body_unchanged  # the body of the request
-    response: Translate = keep_body_unchanged  # the body of the leader's response
-    error: Translate = keep_body_unchanged  # the same if the leader refuses
+    request: Translate = keep_body_unchanged  # rewrites the body of the request
+    response: Translate = keep_body_unchanged  # rewrites the body of the leader's successful response
+    error: Translate = keep_body_unchanged  # rewrites the body of the leader's error response
 
 
 NO_TRANSLATION = ForwardedBodyRewriters()
@@ -80,7 +80,10 @@ class LeaderForwarder:
         credentials: Credentials = NO_TOKENS,
         cluster: ClusterTokenVerifier | None = None,
     ) -> None:
-        """With `tls`, the leader is called over https. `credentials` are the tokens of this node."""
+        """Create a forwarder.
+
+        With `tls`, the leader is called over https. `credentials` are the tokens of this node.
+        """
         self._cluster = cluster or ClusterTokenVerifier()
         self._local = local
         self._node = local.name
@@ -97,7 +100,7 @@ class LeaderForwarder:
         await self._http.__aexit__()
 
     def wrap_handler(self, handler: Handler, translation: ForwardedBodyRewriters = NO_TRANSLATION) -> Handler:
-        """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
+        """Return a handler that runs here if this node leads, and otherwise forwards the request to the leader."""
 
         async def handle(request: web.Request) -> web.StreamResponse:
             if not self._local.is_leader:
@@ -109,15 +112,16 @@ class LeaderForwarder:
         return handle
 
     async def _require_admin_token(self, request: web.Request) -> None:
-        """RequestError if the cluster accepts no changes from the sender of a request that this node has admitted."""
-        shown = self._build_auth_header(request).get("Authorization", "")
-        if not await self._cluster.accepts_admin_token(parse_bearer_token(shown)):
+        """Raise RequestError unless the cluster accepts changes with the token that goes with this request."""
+        authorization = self._build_auth_header(request).get("Authorization", "")
+        if not await self._cluster.accepts_admin_token(parse_bearer_token(authorization)):
             text = (
                 f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
             )
             raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
 
     async def _forward(self, request: web.Request, translation: ForwardedBodyRewriters) -> web.Response:
+        """Send a request to the leader, and return the leader's response."""
         leader = self._voters.leader
         problem = self._local.consensus.write_problem
         if leader is None or leader.node == self._node or not leader.addresses:
@@ -125,28 +129,37 @@ class LeaderForwarder:
         if FORWARDED_BY in request.headers:
             reason = f"{self._node} is no longer the leader, and this request was already forwarded once"
             raise _not_leader_error(leader, reason)
-        auth = self._build_auth_header(request)
-        address = leader.addresses[0] if auth else _leader_loopback_address(request, leader)
+
+        # Without a token, only a leader on this machine can be called.
+        auth_header = self._build_auth_header(request)
+        address = leader.addresses[0] if auth_header else _leader_loopback_address(request, leader)
         if address is None and problem:
             raise _no_leader_error("the leader cannot be reached right now", problem)
         if address is None:
             raise _not_leader_error(leader, _no_token_message(self._node))
+
         if self._slots.locked():
             text = f"too many requests ({CONCURRENT_MAX}) are waiting for the leader; try again"
             raise RequestError(text, 503, code="busy")
         async with self._slots:
             content = await translation.request(await request.read())
-            status, kind, body = await self._call_leader(_ForwardedRequest(request, content, auth), leader, address)
+            status, content_type, body = await self._call_leader(
+                _ForwardedRequest(request, content, auth_header), leader, address
+            )
+
         if status == 401 and "Authorization" not in request.headers:  # the user sent no token that could be wrong
-            reason = f"it does not accept the token of {self._node}" if auth else _no_token_message(self._node)
+            reason = f"it does not accept the token of {self._node}" if auth_header else _no_token_message(self._node)
             raise _not_leader_error(leader, reason)
         translate = translation.response if status < 400 else translation.error
-        return web.Response(body=await translate(body), status=status, content_type=kind)
+        return web.Response(body=await translate(body), status=status, content_type=content_type)
 
     def _build_auth_header(self, request: web.Request) -> Mapping[str, str]:
-        """The `Authorization` header for the leader: the user's own, else this node's token for the same principal."""
-        if (shown := request.headers.get("Authorization")) is not None:
-            return {"Authorization": shown}
+        """Return the `Authorization` header for the leader.
+
+        This is the user's own header if there is one, and otherwise a token for the same principal, if any.
+        """
+        if (authorization := request.headers.get("Authorization")) is not None:
+            return {"Authorization": authorization}
         grant = request.get(GRANT)
         token = (grant and grant.token) or self._credentials.token_for_principal(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
@@ -172,10 +185,10 @@ class LeaderForwarder:
             suspect_timer.cancel()
 
     def _give_up_reason(self, leader: Member) -> str:
-        """Why it is useless to wait longer for this leader's response; "" if it may still come."""
-        present = self._voters.leader
-        if present is not None and present.node != leader.node:
-            return f"{present.node} is now the leader"
+        """Return why it is useless to wait longer for this leader's response, or "" if it may still come."""
+        current_leader = self._voters.leader
+        if current_leader is not None and current_leader.node != leader.node:
+            return f"{current_leader.node} is now the leader"
         return self._voters.cluster_write_problem
 
     async def _send_request(self, call: "_ForwardedRequest", address: str) -> HttpResponse:
@@ -201,22 +214,27 @@ def add_leader_forwarding(
     forwarder: LeaderForwarder,
     translations: Mapping[str, ForwardedBodyRewriters] = MappingProxyType({}),
 ) -> Handlers:
-    """The handlers, where those of routes marked `forwarded` forward to the leader; `translations` are by route."""
-    marked = {f"{route.method} {route.pattern}" for route in ROUTES if route.forwarded}
+    """Wrap the handlers of the routes that are marked `forwarded`, so that the leader handles their requests.
+
+    `translations` holds the body rewriters, by route.
+    """
+    forwarded_routes = {f"{route.method} {route.pattern}" for route in ROUTES if route.forwarded}
     return {
-        name: forwarder.wrap_handler(it, translations.get(name, NO_TRANSLATION)) if name in marked else it
-        for name, it in handlers.items()
+        name: forwarder.wrap_handler(handler, translations.get(name, NO_TRANSLATION))
+        if name in forwarded_routes
+        else handler
+        for name, handler in handlers.items()
     }
 
 
 def _leader_loopback_address(request: web.Request, leader: Member) -> str | None:
-    """The loopback address of the leader, where local users need no token.
+    """Return the leader's loopback address, at which local users need no token.
 
-    None if the leader has none, or if the request comes from another machine or has cookies.
+    Returns None if the leader has no such address, or if the request comes from another machine or has cookies.
     """
     if request[PEER].kind is ConnectionLocality.OUTSIDE or request.cookies:
         return None
-    addresses = (it for it in leader.addresses if is_loopback_host(it.rpartition(":")[0]))
+    addresses = (address for address in leader.addresses if is_loopback_host(address.rpartition(":")[0]))
     return next(addresses, None)
 
 
@@ -233,6 +251,6 @@ def _no_leader_error(text: str, problem: str) -> RequestError:
 
 
 def _not_leader_error(leader: Member, reason: str) -> RequestError:
-    where = leader.addresses[0] if leader.addresses else ""
-    text = f"{leader.node} is the leader, at {where}; {reason}: {ADVICE}"
-    return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")
+    address = leader.addresses[0] if leader.addresses else ""
+    text = f"{leader.node} is the leader, at {address}; {reason}: {ADVICE}"
+    return RequestError(text, 409, {"leader": leader.node, "address": address}, code="not_leader")

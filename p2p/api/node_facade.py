@@ -21,16 +21,20 @@ from ringrift_core.config.setting_scopes import MACHINE_OVERRIDES
 from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.config.settings_patch import cluster_values, explicitly_set_values
 
-SETTLE_S = 0.05  # after a service was started, before its state is reported
-SERVICE_S = 30.0  # for a service, and those that need it, to stop
+SETTLE_S = 0.05  # the pause between starting a service and reporting its state
+SERVICE_S = 30.0  # how long a service and its dependents may take to stop
 
 
 def describe_setting_sources(
     cluster: ClusterSettings | None, effective: Settings, local: Settings, local_sources: Mapping[str, str]
 ) -> Mapping[str, str]:
-    """The source of each setting, by key. A value that this node was started with keeps its flag, variable or file."""
+    """Return the source of each setting, by key.
+
+    A value that this node was started with keeps its flag, variable or file.
+    """
     if cluster is None:
         return local_sources
+
     sources = dict(local_sources)
     explicit = explicitly_set_values(local)
     for key, value in cluster_values(effective).items():
@@ -49,8 +53,9 @@ class NodeFacade:
 
     def __init__(self, pipeline: Pipeline, status_cache: StatusCache, provenance: Mapping[str, str]) -> None:
         self._pipeline = pipeline
-        self.local = local = pipeline.node  # its current view of machines and jobs; writes commands to the state
-        self.board = status_cache  # its status and health
+        local = pipeline.node
+        self.local = local  # knows the machines and jobs, and writes commands to the state
+        self.board = status_cache  # has the node's status and health
         self._local_sources = provenance
         self.folder = local.folder
         self.clock = local.clock
@@ -78,7 +83,7 @@ class NodeFacade:
 
     @property
     def write_problem(self) -> str:
-        """Why this node cannot update the state; "" if it can."""
+        """Why this node cannot update the state, or "" if it can."""
         return self._pipeline.consensus.write_problem
 
     @property
@@ -92,21 +97,34 @@ class NodeFacade:
         return collect_job_activity(self._pipeline)
 
     def build_training_job(self, game: str, size: str | None = None, target: str | None = None) -> Enqueue:
-        """The command for a training run now, sized for the `target` node if any; the net grows to `size`."""
+        """Build the command that queues a training run.
+
+        If `target` names a node, the run is sized for that node. If `size` is given, the net grows to that size.
+        """
         has_gpu = self._pipeline.has_usable_gpu
-        if (member := self.state.members.get(target or "")) is not None:
+        member = None if target is None else self.state.members.get(target)
+        if member is not None:
             has_gpu = usable_gpus(member, self.local.machines.get(member.node)) > 0
         return self._pipeline.training.dispatch_training_job(self.state, game, size, has_gpu=has_gpu)
 
     async def start_service(self, name: str) -> None:
-        """Start a service; RulesError if it cannot be started."""
+        """Start a service.
+
+        Raises RulesError if it cannot be started.
+        """
         self._find_supervisor(name).start(name)
         await asyncio.sleep(SETTLE_S)
 
     async def stop_service(self, name: str) -> None:
-        """Stop a service and those that depend on it; TimeoutError if one does not stop within SERVICE_S."""
+        """Stop a service and those that depend on it.
+
+        Raises TimeoutError if one does not stop within SERVICE_S.
+        """
         async with asyncio.timeout(SERVICE_S):
             await self._find_supervisor(name).stop(name)
 
     def _find_supervisor(self, name: str) -> Supervisor:
-        return next((it for it in self.local.supervisors if name in it.status()), self._pipeline.supervisor)
+        for supervisor in self.local.supervisors:
+            if name in supervisor.status():
+                return supervisor
+        return self._pipeline.supervisor

@@ -76,7 +76,8 @@ RELEASE_0_1_FIELDS = {
     "WinRate": "opponent sha256 games wins share low high outcome",
     "WorkQueue": "queued assigned running by_kind",
 }
-STRICT_RESPONSES = {  # of the responses that 0.1 parses strictly, by method, route and status
+# The record types of the responses that 0.1 parses strictly, by method, route and status.
+STRICT_RESPONSES = {
     ("GET", "/status", 200): "Status",
     ("GET", "/admin/promote", 200): "PromotionsAnswer",
     ("GET", "/admin/promote/{number}", 200): "Ticket",
@@ -88,7 +89,7 @@ STRICT_RESPONSES = {  # of the responses that 0.1 parses strictly, by method, ro
 
 @web.middleware
 async def strip_new_fields_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """The middleware; it goes inside `auth_middleware`."""
+    """Remove newer fields from a response to a client of 0.1. This middleware goes inside `auth_middleware`."""
     response = await handler(request)
     resource = request.match_info.route.resource
     record = None if resource is None else STRICT_RESPONSES.get((request.method, resource.canonical, response.status))
@@ -101,7 +102,10 @@ async def strip_new_fields_middleware(request: web.Request, handler: Handler) ->
 
 
 def keep_release_0_1_fields(value: object, record: str) -> object:
-    """A JSON value without the fields that 0.1 lacks; `record` is its type in RELEASE_0_1_FIELDS, or "" for any."""
+    """Return a JSON value without the fields that release 0.1 does not know.
+
+    `record` names the value's type in RELEASE_0_1_FIELDS. If it is empty, all fields are kept.
+    """
     if isinstance(value, list):
         return [keep_release_0_1_fields(item, record) for item in value]
     if not record or not isinstance(value, dict):
@@ -112,11 +116,15 @@ def keep_release_0_1_fields(value: object, record: str) -> object:
 
 @cache
 def _parse_field_types(record: str) -> dict[str, str]:
-    return {name: kind for name, _, kind in (field.partition(":") for field in RELEASE_0_1_FIELDS[record].split())}
+    fields = (field.partition(":") for field in RELEASE_0_1_FIELDS[record].split())
+    return {name: field_type for name, _, field_type in fields}
 
 
 def _is_release_0_1_client(request: web.Request) -> bool:
-    """0.1 uses aiohttp on the socket and urllib over TCP; later releases use http.client for both."""
+    """Recognize a client of release 0.1 by its HTTP library.
+
+    0.1 uses aiohttp on the socket and urllib over TCP. Later releases use http.client for both.
+    """
     agent = request.headers.get("User-Agent", "")
     if request[PEER].kind is ConnectionLocality.SOCKET:
         return "aiohttp/" in agent and request.headers.get("Host") == "node"

@@ -1,4 +1,4 @@
-"""Describes the route table in OpenAPI 3.1. Pure; takes some tens of milliseconds, so call it in a thread."""
+"""Describes the route table in OpenAPI 3.1. This takes some tens of milliseconds, so call it in a thread."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -37,38 +37,43 @@ class StableNameSchemaGenerator(GenerateJsonSchema):
     """Generates schemas under their published names."""
 
     def normalize_name(self, name: str) -> str:
-        """The key of a class in the definitions."""
+        """Return the key of a class in the definitions."""
         return published_schema_name(super().normalize_name(name))
 
 
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
-    """The OpenAPI description as JSON."""
+    """Return the OpenAPI description as JSON."""
     return orjson.dumps(build_openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
 
 
 def build_openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
-    """The OpenAPI description."""
+    """Return the OpenAPI description."""
     models = _collect_schema_models(routes)
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
     _, schemas = models_json_schema(inputs, ref_template=SCHEMAS, schema_generator=StableNameSchemaGenerator)
-    titled = {name: schema | {"title": name} for name, schema in schemas.get("$defs", {}).items()}
+    titled_schemas = {name: schema | {"title": name} for name, schema in schemas.get("$defs", {}).items()}
+
     paths: dict[str, dict[str, object]] = {}
     for route in routes:
         paths.setdefault(route.pattern, {})[route.method.lower()] = _describe_operation(route)
+
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": "1"},
         "paths": paths,
         "components": {
-            "schemas": {**titled, "Error": ERROR_SCHEMA},
+            "schemas": {**titled_schemas, "Error": ERROR_SCHEMA},
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     }
 
 
 def _collect_schema_models(routes: Sequence[Route]) -> list[type[BaseModel]]:
-    used = (it for route in routes for it in (route.body, route.response, *(model for _, model in route.others)))
-    return list(dict.fromkeys(model for model in used if model is not None and model is not OpenApiResponse))
+    models = []
+    for route in routes:
+        models += [route.body, route.response]
+        models += [model for _, model in route.others]
+    return list(dict.fromkeys(model for model in models if model is not None and model is not OpenApiResponse))
 
 
 def _describe_operation(route: Route) -> dict[str, object]:
@@ -95,13 +100,13 @@ def _describe_operation(route: Route) -> dict[str, object]:
 
 
 def _operation_id(route: Route) -> str:
-    """Unique in the document, also for paths that differ only by a trailing slash."""
+    """Return a unique id for a route, even if another path differs only by a trailing slash."""
     name = re.sub("[^a-z0-9]+", "_", f"{route.method} {route.pattern}".lower()).strip("_")
     return f"{name}_slash" if route.pattern != "/" and route.pattern.endswith("/") else name
 
 
 def _is_body_required(body: type[BaseModel]) -> bool:
-    """Handlers read a missing body as `{}`."""
+    """Return whether a request must have a body. Handlers read a missing body as `{}`, which may be valid."""
     try:
         body.model_validate({})
     except ValidationError:
@@ -110,17 +115,20 @@ def _is_body_required(body: type[BaseModel]) -> bool:
 
 
 def _describe_responses(route: Route) -> dict[str, object]:
-    """The responses by status; two with the same status become alternatives."""
-    found: dict[int, list[dict[str, Any]]] = {route.status: [_describe_media_type(route.response)]}
+    """Return the responses by status. Two with the same status become alternatives."""
+    contents_by_status: dict[int, list[dict[str, Any]]] = {route.status: [_describe_media_type(route.response)]}
     for status, model in route.others:
-        found.setdefault(status, []).append(_describe_media_type(model))
-    return {str(status): {"description": "success", "content": _combine_as_any_of(it)} for status, it in found.items()}
+        contents_by_status.setdefault(status, []).append(_describe_media_type(model))
+    return {
+        str(status): {"description": "success", "content": _combine_as_any_of(contents)}
+        for status, contents in contents_by_status.items()
+    }
 
 
 def _combine_as_any_of(contents: list[dict[str, Any]]) -> dict[str, Any]:
     if len(contents) == 1:
         return contents[0]
-    return {"application/json": {"schema": {"anyOf": [it["application/json"]["schema"] for it in contents]}}}
+    return {"application/json": {"schema": {"anyOf": [content["application/json"]["schema"] for content in contents]}}}
 
 
 def _describe_media_type(model: type[BaseModel] | None) -> dict[str, Any]:

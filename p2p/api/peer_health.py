@@ -17,21 +17,28 @@ FAILING = 503  # the status of `/health` if a node is failing; the response has 
 
 
 class HttpNodeProbe:
-    """Opens a new connection for every check."""
+    """Requests the health of other nodes, over a new connection each time."""
 
     def __init__(
         self, address_of: Callable[[str], str | None], tls: ssl.SSLContext | None = None, find_pin: FindPin = no_pin
     ) -> None:
-        """`address_of` returns a node's HOST:PORT, or None if unknown. With `tls`, nodes are probed over https."""
+        """Create a probe.
+
+        `address_of` returns a node's HOST:PORT, or None if it is unknown. With `tls`, nodes are probed over https.
+        """
         self._address_of = address_of
         self._tls = tls
         self._find_pin = find_pin
 
     async def health(self, node: str, timeout_s: float) -> Health:
-        """The health that a node reports; ProbeError if it cannot be reached or gives no valid response in time."""
+        """Return the health that a node reports.
+
+        Raises ProbeError if it cannot be reached or gives no valid response in time.
+        """
         address = self._address_of(node)
         if address is None:
             raise ProbeError(f"the address of {node} is not known")
+
         url = f"{'http' if self._tls is None else 'https'}://{address}/health"
         limits = aiohttp.ClientTimeout(total=timeout_s)
         try:
@@ -41,6 +48,7 @@ class HttpNodeProbe:
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise ProbeError(f"{url} {describe_request_error(error, timeout_s)}") from error
+
         if response.status not in {200, FAILING}:
             raise ProbeError(f"{url} responded with status {response.status}")
         try:

@@ -1,4 +1,4 @@
-"""Loads from the settings what protects a node's ports: tokens, TLS and accepted host names. Reads files."""
+"""Loads what protects a node's ports: its tokens, its TLS files and the host names that it accepts."""
 
 import ssl
 from collections.abc import Callable, Iterator, Mapping
@@ -31,15 +31,15 @@ class ListenerSecurity:
 
     credentials: Credentials
     tls: ssl.SSLContext | None
-    allowed_hosts: frozenset[str]  # accepted in the `Host` of a request
-    warning: str | None  # to show to the user, if any
+    allowed_hosts: frozenset[str]  # the names that a request's `Host` may have
+    warning: str | None  # a warning about the setup, to be shown to the user
     client_tls: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
     public_url: str | None = None
     reloader: SecretReloader = field(default_factory=SecretReloader)  # reloads the tokens and both TLS contexts
     tls_files: ReloadingTlsContexts | None = None
 
     def tls_and_reload_problems(self, node: str, now: float) -> Iterator[Condition]:
-        """Files that cannot be reloaded, and certificates that expire."""
+        """Yield a condition for each secret file that is unreadable or ignored, and each expiring certificate."""
         yield from self.reloader.failure_conditions(node)
         yield from ignored_file_conditions(self.credentials, node)
         if self.tls_files is not None:
@@ -55,9 +55,10 @@ class ListenerSecurity:
         cluster: ClusterTokenVerifier | None = None,
         fence: OutdatedNodeFence | None = None,
     ) -> AuthDependencies:
-        """The auth middleware's settings; `wall` gives unix seconds. Without a verifier, signed requests are refused.
+        """Build the dependencies of the auth middleware.
 
-        `cluster` checks the tokens of the cluster; without it, only those of this node are accepted.
+        `wall` returns unix seconds. Without a `verifier`, signed requests are refused. `cluster` checks the tokens of
+        the cluster. Without it, only the tokens of this node are accepted.
         """
         return AuthDependencies(
             credentials=self.credentials,
@@ -75,9 +76,9 @@ class ListenerSecurity:
 
 
 def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -> ListenerSecurity:
-    """Load the access settings of a node.
+    """Load a node's tokens, TLS contexts and allowed hosts.
 
-    ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
+    Raises ConfigError if the settings are invalid, or if other machines can reach a node that has no admin token.
     """
     credentials = Credentials()
     reloader = SecretReloader()
@@ -93,24 +94,35 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
             f"node.public_url is set, so everyone needs a token, but no admin token is set: set {ADMIN_VARIABLE} "
             "(or node.admin_token_file)"
         )
+
     tls: ssl.SSLContext | None = None
-    trust: ssl.SSLContext | None = None
-    files = None
+    client_tls: ssl.SSLContext | None = None
+    tls_files = None
     hosts = list_allowed_hosts(node)
     if node.tls_cert is not None and node.tls_key is not None:
-        files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key), hosts=hosts)
-        tls = files.server
-        trust = files.client
+        tls_files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key), hosts=hosts)
+        tls = tls_files.server
+        client_tls = tls_files.client
     elif load_pins(node.data_dir) is not None:
-        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
-    if trust is not None:
+        client_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
+    if client_tls is not None:
         tls = create_node_key_context(node.data_dir, tls)
+
     warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
-    return ListenerSecurity(credentials, tls, hosts, warning, trust, node.public_url, reloader, files)
+    return ListenerSecurity(
+        credentials=credentials,
+        tls=tls,
+        allowed_hosts=hosts,
+        warning=warning,
+        client_tls=client_tls,
+        public_url=node.public_url,
+        reloader=reloader,
+        tls_files=tls_files,
+    )
 
 
 def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
-    """The names accepted in `Host`, besides loopback and IP addresses.
+    """Return the names accepted in `Host`, besides loopback and IP addresses.
 
     The list of peers may contain this node under its fully qualified name.
     """
@@ -119,6 +131,7 @@ def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
     names.update(peer.rpartition(":")[0] for peer in node.peers if peer.lower().startswith(prefixes))
     if node.advertise is not None:
         names.add(node.advertise.rpartition(":")[0].strip("[]"))
-    if (public := parse_public_origin(node.public_url)) is not None:
-        names.add(public[1].name)
+    if (public_origin := parse_public_origin(node.public_url)) is not None:
+        _, public_host = public_origin
+        names.add(public_host.name)
     return frozenset(normalize_address(name.lower()) for name in names)

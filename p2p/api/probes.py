@@ -22,7 +22,7 @@ class ProbeResponse(BaseModel):
 
 
 def livez_readyz_handlers(get_unready_reason: Callable[[], str]) -> Handlers:
-    """The handlers, by route; `get_unready_reason` returns "" while the process is ready."""
+    """Return the handlers, by route. `get_unready_reason` returns "" while the process is ready."""
 
     async def liveness(_request: web.Request) -> web.Response:
         return json_response(ProbeResponse(status="ok"))

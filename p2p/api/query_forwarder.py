@@ -28,11 +28,14 @@ class PeerQueryForwarder:
         self._calls = calls
 
     def should_forward_to(self, request: web.Request, node: str) -> bool:
-        """Whether the request should be forwarded to `node`."""
+        """Return whether the request should be forwarded to `node`."""
         return node != self._node and SENDER not in request
 
     async def fetch_bytes(self, node: str, path: str, timeout_s: float = QUERY_TIMEOUT_S) -> bytes:
-        """The response to a GET request; RequestError with the node's reason, or why it cannot be reached."""
+        """Send a GET request to a node, and return the body of its response.
+
+        Raises RequestError if the node refuses the request or cannot be reached.
+        """
         try:
             return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
         except CallRefusedError as error:
@@ -46,7 +49,7 @@ class PeerQueryForwarder:
     async def fetch_record(
         self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
     ) -> ResponseT:
-        """The same as a record; fields that only newer nodes send are ignored."""
+        """Like `fetch_bytes`, but parse the response as `schema`. Fields of newer releases are ignored."""
         content = await self.fetch_bytes(node, path, timeout_s)
         try:
             return schema.model_validate_json(content, extra="ignore")

@@ -9,13 +9,19 @@ from ringrift_core.game.config_key import ConfigKey
 
 
 def parse_game_param(request: web.Request) -> str | None:
-    """The query parameter `game`, None if it is absent; RulesError if it is not a configuration."""
+    """Return the query parameter `game`, or None if it is absent.
+
+    Raises RulesError if it is not a configuration.
+    """
     text = get_query_param(request, "game")
     return None if text is None else str(ConfigKey.parse_typed(text))
 
 
 def parse_choice_param(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
-    """A query parameter, None if it is absent; RequestError if it is not one of `choices`."""
+    """Return a query parameter, or None if it is absent.
+
+    Raises RequestError if it is not one of `choices`.
+    """
     if (text := get_query_param(request, name)) is None:
         return None
     if (choice := match_choice(text, choices)) is None:

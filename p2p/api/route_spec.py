@@ -7,7 +7,7 @@ from pydantic import BaseModel
 from p2p.auth.principals import ADMINS, VIEWERS, Principal
 
 BODY_BYTES_MAX = 64 << 10
-GAME_BYTES_MAX = 256 << 10  # of a request with a whole game; long ones on the largest board have a tenth of this
+GAME_BYTES_MAX = 256 << 10  # size limit of a request with a whole game; long games on the largest board need a tenth
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +52,15 @@ def get(
     aliased: bool = False,
     forwarded: bool = False,
 ) -> Route:
-    """A GET route."""
+    """Return a GET route."""
     return Route("GET", pattern, principals, summary, answer, queries=queries, aliased=aliased, forwarded=forwarded)
 
 
 def deny_guests(route: Route) -> Route:
-    """The route, closed to guests: their owners are untrusted, and may be the ones who are paid."""
+    """Return a copy of the route that is closed to guests.
+
+    Their owners are untrusted and may be the ones who are paid.
+    """
     return replace(route, guests=False, summary=f"{route.summary}; not for guests")
 
 
@@ -71,5 +74,5 @@ def post(
     others: tuple[tuple[int, type[BaseModel]], ...] = (),
     forwarded: bool = True,
 ) -> Route:
-    """A POST route for admins, forwarded to the leader unless it concerns only the node that receives it."""
+    """Return a POST route for admins. Pass `forwarded=False` if it concerns only the node that receives it."""
     return Route("POST", pattern, ADMINS, summary, response, body, status, others=others, forwarded=forwarded)

@@ -16,35 +16,35 @@ from p2p.auth.principals import Principal
 
 SEGMENT = "[A-Za-z0-9._~-]{1,128}"  # what a {name} in a path matches; no characters that need escaping
 PATH_CHARS_MAX = 1024
-ROUTE_CACHE_SIZE = 1024  # latest paths whose route is known
+ROUTE_CACHE_SIZE = 1024  # how many recent lookups are cached
 ROUTES = (*PUBLIC_ROUTES, *ADMIN_ROUTES, *PEER_ROUTES)
 
 
 def is_route_allowed(method: str, path: str, principal: Principal) -> bool:
-    """Whether a principal may use a route."""
+    """Return whether a principal may use a route."""
     route = find_route(method, path)
     return route is not None and principal in route.principals
 
 
 @lru_cache(ROUTE_CACHE_SIZE)
 def find_route(method: str, path: str) -> Route | None:
-    """The route for a method and a raw path without its query; None if the table has none.
+    """Return the route for a method and a raw path without its query, or None if the table has none.
 
     HEAD counts as GET. A path with a percent-escape, an empty segment, `.` or `..` matches no route.
     """
-    wanted = "GET" if method == "HEAD" else method
-    return next((route for route in _routes_matching_path(path) if route.method == wanted), None)
+    route_method = "GET" if method == "HEAD" else method
+    return next((route for route in _routes_matching_path(path) if route.method == route_method), None)
 
 
 def allowed_methods(path: str) -> list[str]:
-    """The methods that are allowed at a path, sorted."""
+    """Return the methods that are allowed at a path, sorted."""
     methods = {route.method for route in _routes_matching_path(path)}
     return sorted(methods | ({"HEAD"} if "GET" in methods else set()))
 
 
 @lru_cache(ROUTE_CACHE_SIZE)
 def strip_param_names(pattern: str) -> str:
-    """A pattern without its parameter names; patterns of the same shape match the same paths."""
+    """Return a pattern without its parameter names. Patterns of the same shape match the same paths."""
     return re.sub(r"\{[^{}]*\}", "{}", pattern)
 
 
@@ -59,5 +59,9 @@ def _routes_matching_path(path: str) -> Iterator[Route]:
 @cache
 def _compile_path_patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
     patterns = dict.fromkeys(route.pattern for route in ROUTES)
-    segment = f"(?!\\.\\.?(?:/|\\Z)){SEGMENT}"
-    return tuple((it, re.compile(re.escape(strip_param_names(it)).replace(r"\{\}", segment))) for it in patterns)
+    segment = f"(?!\\.\\.?(?:/|\\Z)){SEGMENT}"  # the lookahead excludes the segments `.` and `..`
+    matchers = []
+    for pattern in patterns:
+        regex = re.escape(strip_param_names(pattern)).replace(r"\{\}", segment)
+        matchers.append((pattern, re.compile(regex)))
+    return tuple(matchers)

@@ -41,9 +41,9 @@ from ringrift_core.errors import InvariantError, StorageError
 
 # The largest limit of any route; the auth middleware enforces the limit of each route
 BODY_BYTES_MAX = max(route.body_bytes_max for route in ROUTES)
-CLOSE_S = 2.0  # for responses in progress at shutdown
+CLOSE_S = 2.0  # how long responses in progress may take at shutdown
 BACKLOG = 1024  # all members connect to a new leader at the same time
-RESOLVE_S = 10.0  # to look up the name in node.host
+RESOLVE_S = 10.0  # time limit for resolving the name in node.host
 LIMITS = ConnectionLimits()
 MONITORING_LIMITS = ConnectionLimits(total=64, per_site=16)
 MONITORING_PORTS = ("metrics_port", "health_port")
@@ -53,7 +53,7 @@ ShowMessage = Callable[[str], None]
 def build_node_app(
     handlers: Handlers, auth: AuthDependencies, metrics: RequestMetrics, *, aliased: bool = False
 ) -> web.Application:
-    """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
+    """Build an application with these handlers. With `aliased`, it has only the routes of the monitoring ports."""
     count_requests = request_count_middleware(metrics)
     check_auth = auth_middleware(auth)
     middlewares = [count_requests, error_middleware, check_auth, strip_new_fields_middleware]
@@ -64,27 +64,35 @@ def build_node_app(
 
 
 def build_route_defs(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> list[web.RouteDef]:
-    """The aiohttp definitions of all routes that have a handler; InvariantError for a handler without a route."""
-    known = {f"{route.method} {route.pattern}" for route in ROUTES}
-    if unknown := sorted(handlers.keys() - known):
+    """Return the aiohttp definitions of all routes that have a handler.
+
+    Raises InvariantError for a handler without a route.
+    """
+    route_names = {f"{route.method} {route.pattern}" for route in ROUTES}
+    if unknown := sorted(handlers.keys() - route_names):
         raise InvariantError(f"no route is called {', '.join(unknown)}")
-    return [
-        web.route(route.method, route.pattern, handler)
-        if route.method != "GET"
-        else web.get(route.pattern, handler)  # takes HEAD too
-        for route in routes
-        if (handler := handlers.get(f"{route.method} {route.pattern}")) is not None
-    ]
+
+    definitions = []
+    for route in routes:
+        handler = handlers.get(f"{route.method} {route.pattern}")
+        if handler is None:
+            continue
+        if route.method == "GET":
+            definitions.append(web.get(route.pattern, handler))  # also serves HEAD
+        else:
+            definitions.append(web.route(route.method, route.pattern, handler))
+    return definitions
 
 
 def openapi_handlers() -> Handlers:
-    """The handler of `/openapi.json`, which describes the route table."""
-    cached: list[str] = []
+    """Return the handler of `/openapi.json`, which describes the route table."""
+    document: str | None = None
 
     async def openapi(_request: web.Request) -> web.Response:
-        if not cached:
-            cached.append(await asyncio.to_thread(openapi_json))
-        return raw_json_response(cached[0])
+        nonlocal document
+        if document is None:
+            document = await asyncio.to_thread(openapi_json)
+        return raw_json_response(document)
 
     return {"GET /openapi.json": openapi}
 
@@ -100,7 +108,7 @@ class ServerDependencies:
     streams: EventStreams | None = None  # closed before the listeners
     accept_voter: ConnectionHandler | None = None  # gets connections of other voters to the main port
     relays: RelayClient | None = None  # passes relayed connections to the main port
-    members: Callable[[], int] = int  # the size of the cluster
+    members: Callable[[], int] = lambda: 0  # returns the size of the cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,26 +125,28 @@ class BoundEndpoints:
 async def serve_on_listeners(
     deps: ServerDependencies, node: NodeSettings, show: ShowMessage, *, must_listen: bool = False
 ) -> AsyncIterator[BoundEndpoints]:
-    """Serve HTTP until the block ends; `show` gets a message for each port: its URL, or why it is not open.
+    """Serve HTTP until the block ends.
 
-    With `must_listen`, the main port must open: StorageError if it cannot, and `node.port` 0 picks a free one. Without
-    it, the node continues if the port cannot be opened, and `node.port` 0 opens none.
+    `show` gets a message for each port, with its URL or the reason why it is not open.
+
+    With `must_listen`, `node.port` 0 picks a free port, and StorageError is raised if the main port cannot be opened.
+    Without it, `node.port` 0 opens no port, and the node continues if the port cannot be opened.
     """
     folder = node.data_dir.absolute()
     path = await asyncio.to_thread(make_socket_path, folder)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(_serve_unix_socket(deps, path))
         port = await _open_main_port(stack, deps, node, show, must_listen=must_listen)
-        addresses = [] if port is None else [_format_address(node.host, port)]
-        opened = {"port": port}
+        opened_ports = {"port": port}
         for name in MONITORING_PORTS:
-            opened[name] = found = await _open_monitoring_port(stack, deps, node, name, show)
-            addresses += [] if found is None else [_format_address(node.host, found)]
+            opened_ports[name] = await _open_monitoring_port(stack, deps, node, name, show)
+        addresses = [_format_address(node.host, number) for number in opened_ports.values() if number is not None]
+
         if deps.streams is not None:
             stack.push_async_callback(deps.streams.close)
         await asyncio.to_thread(write_socket_record, folder, path)
         try:
-            yield BoundEndpoints(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened)))
+            yield BoundEndpoints(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened_ports)))
         finally:
             await asyncio.to_thread(remove_socket_record, folder, path)
 
@@ -161,14 +171,20 @@ async def _serve_unix_socket(deps: ServerDependencies, path: Path) -> AsyncItera
         await runner.cleanup()
 
 
-def _unavailable_port_conditions(node: NodeSettings, opened: Mapping[str, int | None]) -> Iterator[Condition]:
-    """A taken default port is normal with several nodes on one machine, so only a chosen one is a warning."""
-    for name, port in opened.items():
-        if port is None and (wanted := getattr(node, name)):
+def _unavailable_port_conditions(node: NodeSettings, opened_ports: Mapping[str, int | None]) -> Iterator[Condition]:
+    """Yield a condition for each configured port that could not be opened.
+
+    A default port is often taken by another node on the machine, so only a port that the user chose is a warning.
+    """
+    for name, port in opened_ports.items():
+        configured_port = getattr(node, name)
+        if port is None and configured_port:
             yield Condition(
                 type=ConditionType.PORT_UNAVAILABLE,
-                severity=Severity.INFO if wanted == NodeSettings.model_fields[name].default else Severity.WARNING,
-                message=f"port {wanted} could not be opened",
+                severity=Severity.INFO
+                if configured_port == NodeSettings.model_fields[name].default
+                else Severity.WARNING,
+                message=f"port {configured_port} could not be opened",
                 remedy=f"set node.{name} to a free port or to 0, and restart the node",
                 node=node.node_id,
                 subject=name,
@@ -178,13 +194,14 @@ def _unavailable_port_conditions(node: NodeSettings, opened: Mapping[str, int | 
 async def _open_main_port(
     stack: AsyncExitStack, deps: ServerDependencies, node: NodeSettings, show: ShowMessage, *, must_listen: bool
 ) -> int | None:
-    """Open the main port, which serves all routes; None if it is not opened."""
+    """Open the main port, which serves all routes. Returns None if it is not opened."""
     if node.port == 0 and not must_listen:
         show(
             "node.port is 0, so the main port is disabled: everything except health, status and metrics is "
             "served only on the socket in the data folder"
         )
         return None
+
     try:
         listener = await bind_tcp_socket(node.host, node.port)
     except OSError as error:
@@ -196,6 +213,7 @@ async def _open_main_port(
             ) from error
         show(f"{reason}: set node.port; the training loop works without this port")
         return None
+
     raise_open_file_limit()
     await stack.enter_async_context(_serve_tcp(deps, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
@@ -207,7 +225,10 @@ async def _open_main_port(
 async def _open_monitoring_port(
     stack: AsyncExitStack, deps: ServerDependencies, node: NodeSettings, name: str, show: ShowMessage
 ) -> int | None:
-    """Open a monitoring port, which serves only `/health`, `/status` and `/metrics`; None if it is not opened."""
+    """Open a monitoring port, which serves only `/health`, `/status` and `/metrics`.
+
+    Returns None if it is not opened.
+    """
     port: int = getattr(node, name)
     if port == 0:
         show(f"node.{name} is 0: this port is disabled")
@@ -231,7 +252,8 @@ async def _serve_tcp(
     auth = replace(deps.auth, public_url=None) if aliased else deps.auth  # local monitoring needs no token
     app = build_node_app(deps.handlers, auth, deps.metrics, aliased=aliased)
     runner = create_limited_runner(app, limits, auth.refusals)
-    accept_voter, members = (None, int) if aliased else (deps.accept_voter, deps.members)
+    accept_voter = None if aliased else deps.accept_voter
+    members = (lambda: 0) if aliased else deps.members
     tls = deps.security.tls
     try:
         await runner.setup()
@@ -245,21 +267,24 @@ async def _serve_tcp(
 
 
 async def bind_tcp_socket(host: str, port: int) -> socket.socket:
-    """A listening TCP socket; OSError if it cannot be opened."""
+    """Return a listening TCP socket.
+
+    Raises OSError if it cannot be opened.
+    """
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(RESOLVE_S):
-            found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+            address_infos = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except TimeoutError:
         raise OSError(0, f"the name {host} was not resolved within {RESOLVE_S:g} s") from None
-    family, _, _, _, address = found[0]
+    family, _, _, _, address = address_infos[0]
     return socket.create_server(address[:2], family=family, backlog=BACKLOG)
 
 
 def describe_bind_error(error: OSError) -> str:
-    """A short reason why a socket could not be opened; asyncio and socket sometimes add more to `strerror`."""
-    known = os.strerror(error.errno) if error.errno is not None and error.errno > 0 else ""
-    return known or error.strerror or str(error) or "it is already in use"
+    """Return a short reason why a socket could not be opened, without what libraries add to `strerror`."""
+    system_message = os.strerror(error.errno) if error.errno is not None and error.errno > 0 else ""
+    return system_message or error.strerror or str(error) or "it is already in use"
 
 
 def _format_address(host: str, port: int) -> str:

@@ -18,14 +18,15 @@ class SingleFlightCache(Generic[ResultT]):
         self._tasks: dict[Hashable, asyncio.Task[ResultT]] = {}
 
     async def get_or_compute(self, key: Hashable, make: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
-        """The result for a key; `make` computes it, unless it is in flight or cached."""
+        """Return the result for a key. `make` computes it, unless it is in flight or cached."""
         task = self._tasks.get(key)
         if task is None:
-            task = self._tasks[key] = asyncio.create_task(make())
-            task.add_done_callback(lambda done: self._schedule_expiry(key, done))
+            task = asyncio.create_task(make())
+            self._tasks[key] = task
+            task.add_done_callback(lambda finished_task: self._schedule_expiry(key, finished_task))
         return await asyncio.shield(task)  # others still wait for it if this client disconnects
 
-    def _schedule_expiry(self, key: Hashable, done: asyncio.Task[ResultT]) -> None:
-        if not done.cancelled():
-            done.exception()  # marks it as retrieved, in case all callers are gone
+    def _schedule_expiry(self, key: Hashable, task: asyncio.Task[ResultT]) -> None:
+        if not task.cancelled():
+            task.exception()  # marks it as retrieved, in case all callers are gone
         asyncio.get_running_loop().call_later(self._ttl_s, self._tasks.pop, key, None)

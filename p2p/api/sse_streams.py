@@ -20,10 +20,10 @@ from p2p.transport.server.error_responses import RequestError
 
 STREAMS_MAX = 32
 HEARTBEAT_S = 15.0
-WRITE_S = 30.0  # for a client to accept what is written
-PAGE = 200  # events in one write
-DISCONNECT_POLL_S = 1.0  # between checks whether the client has gone or its credential has ended
-RETRY_MS = 2000  # before a browser reconnects
+WRITE_S = 30.0  # how long a client may take to accept a write
+PAGE = 200  # most events in one write
+DISCONNECT_POLL_S = 1.0  # how often to check whether the client has gone or its credential has expired
+RETRY_MS = 2000  # how long a browser waits before it reconnects
 HEADERS = {"Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
 
 
@@ -43,14 +43,16 @@ class EventStreams:
         return len(self._tasks)
 
     async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
-        """Stream the journal's events from a cursor; limits as for `serve_sse_response`."""
+        """Stream the journal's events from a cursor. The limits of `serve_sse_response` apply."""
         return await self.serve_sse_response(request, partial(self._write_journal_events, cursor, wanted))
 
     async def serve_sse_response(
         self, request: web.Request, write_all: Callable[[web.StreamResponse], Awaitable[None]]
     ) -> web.StreamResponse:
-        """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
-        the node stops; RequestError above the limit of streams, of which viewers get half.
+        """Open a stream of server-sent events, and let `write_all` write to it.
+
+        The stream ends when `write_all` returns, the client disconnects, its credential expires or the node stops.
+        Raises RequestError if too many streams are open. Viewers may use only half of them.
         """
         is_viewer = request[PRINCIPAL] in OUTSIDERS
         if len(self._tasks) >= self._streams_max or (is_viewer and len(self._viewer_tasks) >= self._streams_max // 2):
@@ -59,6 +61,7 @@ class EventStreams:
         response = web.StreamResponse(headers=HEADERS)
         if request.method == "HEAD":
             return response
+
         grant = request.get(GRANT)
         task = asyncio.create_task(_write_until_disconnect(request, response, write_all), name="event stream")
         self._tasks.add(task)
@@ -66,6 +69,7 @@ class EventStreams:
         if is_viewer:
             self._viewer_tasks.add(task)
             task.add_done_callback(self._viewer_tasks.discard)
+
         try:
             while request.transport is not None and not task.done() and (grant is None or grant.is_valid()):
                 await asyncio.wait([task], timeout=DISCONNECT_POLL_S)
@@ -80,12 +84,15 @@ class EventStreams:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _write_journal_events(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
-        """Write events as they come. A gap at the start is reported to the client; a later one ends the stream."""
+    async def _write_journal_events(
+        self, cursor: Cursor, event_filter: EventFilter, response: web.StreamResponse
+    ) -> None:
+        """Write events as they come. A gap at the start is reported to the client. A later one ends the stream."""
         await write_with_timeout(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
-        page = self._journal.after(cursor, PAGE, wanted)
+        page = self._journal.after(cursor, PAGE, event_filter)
         if page.gap:
             await write_with_timeout(response, "event: gap\ndata: {}\n\n")
+
         while True:
             if page.entries:
                 await write_with_timeout(response, await asyncio.to_thread(encode_sse_page, page))
@@ -93,14 +100,17 @@ class EventStreams:
                 await self._journal.wait(page.next, self._heartbeat_s)
                 if self._journal.end <= page.next:
                     await write_with_timeout(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
-            page = self._journal.after(page.next, PAGE, wanted)
+            page = self._journal.after(page.next, PAGE, event_filter)
             if page.gap:
                 await write_with_timeout(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
                 return
 
 
 async def write_with_timeout(response: web.StreamResponse, text: str) -> None:
-    """Write to a stream; TimeoutError if the client does not read."""
+    """Write to a stream.
+
+    Raises TimeoutError if the client does not read.
+    """
     async with asyncio.timeout(WRITE_S):
         await response.write(text.encode())
 
@@ -114,7 +124,7 @@ async def _write_until_disconnect(
 
 
 def encode_sse_page(page: JournalPage) -> str:
-    """The events of a page as server-sent events."""
+    """Return the events of a page as server-sent events."""
     return "".join(
         f"id: {format_cursor(entry.cursor)}\ndata: {json.dumps(entry.row.model_dump(mode='json'))}\n\n"
         for entry in page.entries

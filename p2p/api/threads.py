@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from p2p.transport.server.json_io import raw_json_response
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
-THREAD_S = 30.0  # for a thread to be free and the disk to respond
+THREAD_S = 30.0  # time limit for a call in a thread, including the wait for a free thread
 
 T = TypeVar("T")
 
@@ -24,21 +24,27 @@ class ResultCache:
         self._locks: dict[str, asyncio.Lock] = {}
 
     async def get_or_compute(self, name: str, make: Callable[[], T], version: object = None) -> T:
-        """The cached result of this `version`, or a new one made in a thread. No name is evicted, so use few."""
+        """Return the cached result for `name` if it is fresh and of this `version`, or else call `make` in a thread.
+
+        Entries are never evicted, so use few names.
+        """
         async with self._locks.setdefault(name, asyncio.Lock()):
-            at, cached_version, result = self._entries.get(name, (-CACHE_TTL_S, None, None))
-            if self._monotonic() - at >= CACHE_TTL_S or cached_version != version:
+            computed_at, cached_version, result = self._entries.get(name, (-CACHE_TTL_S, None, None))
+            if self._monotonic() - computed_at >= CACHE_TTL_S or cached_version != version:
                 result = await run_in_thread(make)
                 self._entries[name] = (self._monotonic(), version, result)
             return result  # type: ignore[return-value]
 
 
 async def build_response_in_thread(make: Callable[[], BaseModel]) -> web.Response:
-    """A response with a record that is built and serialized in a thread."""
+    """Call `make` and serialize its record in a thread, and return the JSON response."""
     return raw_json_response(await run_in_thread(lambda: make().model_dump_json()))
 
 
 async def run_in_thread(make: Callable[[], T]) -> T:
-    """Call a function in a thread; TimeoutError if it takes more than THREAD_S seconds."""
+    """Call a function in a thread.
+
+    Raises TimeoutError if it takes more than THREAD_S seconds.
+    """
     async with asyncio.timeout(THREAD_S):
         return await asyncio.to_thread(make)

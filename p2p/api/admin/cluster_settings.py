@@ -27,7 +27,7 @@ from p2p.api.admin.run_control import ADMIN
 from p2p.api.auth_middleware import PRINCIPAL
 from p2p.api.leader_forwarder import FORWARDED_BY, ForwardedBodyRewriters
 from p2p.api.node_facade import NodeFacade
-from p2p.api.schemas import cluster_settings as records
+from p2p.api.schemas import cluster_settings
 from p2p.auth.principals import Principal
 from p2p.transport.client.errors import parse_error_body
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -83,12 +83,15 @@ class SettingsApi:
             revision = _require_stored_settings(self._node.state).revision
             reason = ""
         except (NotFinalizedError, RequestError) as error:
-            revision, reason = 0, str(error)
+            revision = 0
+            reason = str(error)
+
         ignored = self._local_values.ignored
         sources = self._node.setting_sources
         if request[PRINCIPAL] is Principal.VIEWER:  # sources name files on this machine
             sources = dict.fromkeys(explicitly_set_values(self._node.settings), "set")
-        config = records.ClusterConfig(
+
+        config = cluster_settings.ClusterConfig(
             revision=revision,
             writable=not reason,
             reason=reason,
@@ -99,25 +102,26 @@ class SettingsApi:
         return json_response(config)
 
     async def _get_history(self, _request: web.Request) -> web.Response:
+        stored = self._node.state.settings or ClusterSettings()
         entries = (
-            records.ConfigRevision(
+            cluster_settings.ConfigRevision(
                 **dict(revision.origin),
                 at=revision.at,
                 reason=revision.reason,
                 changes=_list_changes(revision.before, revision.after),
             )
-            for revision in reversed((self._node.state.settings or ClusterSettings()).history)
+            for revision in reversed(stored.history)
         )
-        return json_response(records.ConfigHistory(revisions=tuple(entries)))
+        return json_response(cluster_settings.ConfigHistory(revisions=tuple(entries)))
 
     async def _change_settings(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, records.ConfigChangeRequest)
+        body = await parse_request_body(request, cluster_settings.ConfigChangeRequest)
         return await self.apply_change(
             request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
         )
 
     async def _undo_revision(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, records.UndoRevisionRequest)
+        body = await parse_request_body(request, cluster_settings.UndoRevisionRequest)
         number = find_revision_to_undo(_require_stored_settings(self._node.state)) if body.undo is None else body.undo
         if number is None:
             raise RequestError("the history has no change left to undo; to remove initial settings, use `config unset`")
@@ -127,7 +131,7 @@ class SettingsApi:
         )
 
     async def _apply_game_action(self, request: web.Request) -> web.Response:
-        body = await parse_request_body(request, records.GameListChangeRequest)
+        body = await parse_request_body(request, cluster_settings.GameListChangeRequest)
         game = str(ConfigKey.parse_typed(body.game))
         node = self._node
         return await self.apply_change(
@@ -137,23 +141,29 @@ class SettingsApi:
     async def apply_change(
         self,
         request: web.Request,
-        body: records.SettingsWriteBase,
+        body: cluster_settings.SettingsWriteBase,
         plan: PatchPlanner,
         source: SettingsChangeSource = SettingsChangeSource.SET,
         wrap: Callable[[ChangeSettings], CommandPayload] = lambda change: change,
     ) -> web.Response:
-        """Validate and make the change that `plan` returns; `wrap` makes it a part of another command."""
+        """Validate and commit a change of the settings, and respond with what has changed.
+
+        `plan` computes the change from the stored settings. `wrap` may embed the change in another command, so that
+        both are committed together.
+        """
         async with self._write_lock:
             settings = _require_stored_settings(self._node.state)
             if body.revision not in {None, settings.revision}:
                 text = f"the settings are at revision {settings.revision}, not {body.revision}; review them and retry"
                 raise RequestError(text, 409, code=CONFLICT)
+
             try:
                 patch = validate_patch(settings.values, plan(settings))
             except ConfigError as error:
                 raise RequestError(str(error)) from None
             if source is not SettingsChangeSource.UNDO:  # every undo is recorded, so that the next goes further back
                 patch = drop_redundant(settings, patch)
+
             changed = patch != SettingsPatch() and not body.dry_run
             if changed:
                 command = ChangeSettings(
@@ -167,22 +177,32 @@ class SettingsApi:
                 result = await self._node.local.write(wrap(command))
                 if not result.accepted:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
+
         changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
-        revision = settings.revision + changed
-        response = records.ConfigChangeResult(changed=changed, revision=revision, dry_run=body.dry_run, changes=changes)
+        revision = settings.revision + 1 if changed else settings.revision
+        response = cluster_settings.ConfigChangeResult(
+            changed=changed, revision=revision, dry_run=body.dry_run, changes=changes
+        )
         return json_response(response)
 
     def _describe_author(self, request: web.Request) -> str:
-        """All admins share one token, so the history names the node that received the request."""
+        """Return the author of a change, for the history.
+
+        All admins share one token, so the author is named after the node that received the request.
+        """
         node = request.headers.get(FORWARDED_BY)
         return f"{ADMIN} at {node if node in self._node.state.members else self._node.local.name}"
 
 
 def settings_old_leader_errors(node: NodeFacade) -> Mapping[str, ForwardedBodyRewriters]:
-    """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
+    """Return rewriters, by route, that replace an older leader's "not found" with what the user should do.
+
+    Until the upgrade is finalized, the leader may run a release that lacks these routes.
+    """
 
     async def explain(content: bytes) -> bytes:
-        if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
+        error_body = parse_error_body(content)
+        if error_body is not None and error_body.code == "not_found":
             _require_stored_settings(node.state)
         return content
 
@@ -197,12 +217,14 @@ def _require_stored_settings(state: ClusterState) -> ClusterSettings:
     return state.settings
 
 
-def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tuple[records.ClusterSetting, ...]:
+def _describe_settings(
+    settings: Settings, provenance: Mapping[str, str]
+) -> tuple[cluster_settings.ClusterSetting, ...]:
     values = cluster_values(settings)
     explicit = explicitly_set_values(settings)
     defaults = effective_values({})
     return tuple(
-        records.ClusterSetting(
+        cluster_settings.ClusterSetting(
             key=key,
             value=values[key],
             default=defaults[key],
@@ -218,10 +240,10 @@ def _describe_settings(settings: Settings, provenance: Mapping[str, str]) -> tup
     )
 
 
-def _list_changes(before: Values, after: Values) -> tuple[records.SettingChange, ...]:
+def _list_changes(before: Values, after: Values) -> tuple[cluster_settings.SettingChange, ...]:
     old = effective_values(before)
     new = effective_values(after)
     return tuple(
-        records.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
+        cluster_settings.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
         for key in sorted({*before, *after})
     )

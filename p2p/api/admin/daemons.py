@@ -31,11 +31,13 @@ def daemon_handlers(node: NodeFacade) -> Handlers:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)
         if name not in node.local.service_statuses:
             raise RequestError(f"unknown daemon {name}; choose one of {', '.join(node.local.service_statuses)}", 404)
+
         if action != "start":
             await node.stop_service(name)
         if action != "stop":
             await node.start_service(name)
-        return json_response(DaemonResponse(name=name, **dict(build_daemon_row(node.local.service_statuses[name]))))
+        row = build_daemon_row(node.local.service_statuses[name])
+        return json_response(DaemonResponse(name=name, **dict(row)))
 
     return {
         "GET /admin/daemons": list_daemons,

@@ -35,7 +35,7 @@ class ExperimentsApi:
     def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
         self._node = node
         self._settings = settings
-        self._start_lock = asyncio.Lock()  # so the newest experiment is that of the request
+        self._start_lock = asyncio.Lock()  # keeps a concurrent request from starting a newer experiment
 
     @property
     def handlers(self) -> Handlers:
@@ -52,9 +52,9 @@ class ExperimentsApi:
     async def _list_experiments(self, _request: web.Request) -> web.Response:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
-        reports = (
-            await asyncio.to_thread(_build_reports, state, self._node.settings, newest_first) if newest_first else ()
-        )
+        reports: tuple[schemas.ExperimentReport, ...] = ()
+        if newest_first:
+            reports = await asyncio.to_thread(_build_reports, state, self._node.settings, newest_first)
         return json_response(schemas.ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show_experiment(self, request: web.Request) -> web.Response:
@@ -64,11 +64,13 @@ class ExperimentsApi:
         body = await parse_request_body(request, schemas.ExperimentRequest)
         node = self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
+
         async with self._start_lock:
             try:
                 plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit_nodes)
             except (RulesError, ConfigError) as error:
                 raise RequestError(str(error)) from None
+
             # The first report is slow. If the client gives up meanwhile, nothing has started.
             report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
             if not body.dry_run:
@@ -78,7 +80,7 @@ class ExperimentsApi:
         return json_response(report)
 
     async def _add_bundled_parent(self, parent: str | None, design: TrialDesign) -> None:
-        """Trials fetch their parent by its digest, so it must be one of the cluster's nets."""
+        """Add the parent net to the cluster's nets if it is missing there, because trials fetch it by digest."""
         if parent and design.runs[0].parent not in {None, *self._node.state.learner(design.game).nets}:
             net = await self._node.intake.register(parent, ConfigKey.parse(design.game))
             await self._commit_or_refuse(AddNet(game=design.game, **net.model_dump(exclude={"rules_digest"})))
@@ -110,9 +112,10 @@ class ExperimentsApi:
         return await self._settings.apply_change(request, body, plan, SettingsChangeSource.UNDO)
 
     def _require_experiment(self, request: web.Request) -> Experiment:
-        typed = request.match_info["id"]
-        if not typed.isdecimal() or (experiment := self._node.state.experiments.get(int(typed))) is None:
-            raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
+        id_text = request.match_info["id"]
+        experiment = self._node.state.experiments.get(int(id_text)) if id_text.isdecimal() else None
+        if experiment is None:
+            raise RequestError(f"unknown experiment {id_text}; `ringrift experiment list` shows their numbers", 404)
         return experiment
 
     async def _build_report(self, experiment: Experiment) -> schemas.ExperimentReport:
@@ -135,6 +138,7 @@ def _build_reports(
 def _choose_variant_to_adopt(report: schemas.ExperimentReport, request: schemas.AdoptRequest) -> schemas.VariantReport:
     if report.kind == "match":
         raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
+
     default = report.winner or (1 if len(report.variants) == 1 else None)
     number = default if request.variant is None else request.variant
     if number is None:
@@ -143,6 +147,7 @@ def _choose_variant_to_adopt(report: schemas.ExperimentReport, request: schemas.
         raise RequestError(f"experiment {report.id} has no variant {number}")
     if report.adopted not in {None, number}:
         raise RequestError(f"variant {report.adopted} is adopted; undo that first", 409)
+
     variant = report.variants[number - 1]
     if variant.verdict != "better" and not request.force:
         raise RequestError(f"{variant.label} was not shown to be better; use --force to adopt it anyway", 409)

@@ -34,18 +34,18 @@ class PausableNode(Protocol):
 
     @property
     def node(self) -> str:
-        """Its name."""
+        """The name of the node."""
 
     @property
     def is_draining(self) -> bool:
-        """Whether it is draining."""
+        """Whether the node is draining."""
 
     async def apply_pause_request(self, request: SetPausedRequest) -> MemberActionProgress:
-        """Pause it, or end its pause."""
+        """Pause or resume the node."""
 
 
 def member_admin_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
@@ -64,7 +64,8 @@ def member_admin_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
         return json_response(await admin.remove(request.match_info["node"], with_results=body.with_results))
 
     async def apply_pause(request: web.Request) -> web.Response:
-        return json_response(await own.apply_pause_request(await parse_request_body(request, SetPausedRequest)))
+        body = await parse_request_body(request, SetPausedRequest)
+        return json_response(await own.apply_pause_request(body))
 
     return {
         "POST /admin/nodes/{node}/drain": drain,
@@ -76,7 +77,10 @@ def member_admin_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
 
 
 def with_local_self_pause(handlers: Handlers, own: PausableNode) -> Handlers:
-    """The handlers, where this node pauses and resumes itself locally; only ending a drain needs the leader."""
+    """Wrap the handlers so that this node pauses and resumes itself without the leader.
+
+    Requests about other nodes, and those that end a drain, still go to the wrapped handlers.
+    """
 
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
@@ -89,7 +93,9 @@ def with_local_self_pause(handlers: Handlers, own: PausableNode) -> Handlers:
             return await handlers[RESUME](request)
         await parse_request_body(request, EmptyBody)
         response = await own.apply_pause_request(SetPausedRequest(paused=False))
-        return await handlers[RESUME](request) if own.is_draining else json_response(response)
+        if own.is_draining:
+            return await handlers[RESUME](request)
+        return json_response(response)
 
     replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
     return {**handlers, **replaced}

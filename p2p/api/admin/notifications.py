@@ -9,7 +9,7 @@ from p2p.transport.server.json_io import Handlers, json_response
 
 
 def notify_test_handlers(notifier: Notifier) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def send_test(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)

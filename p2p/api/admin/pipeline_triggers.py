@@ -35,15 +35,15 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
 from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder
 
-PROBLEMS_MAX = 10  # in a response
+PROBLEMS_MAX = 10  # most problems that an export's response lists
 SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS_SUFFIX
 REQUESTED_PRIORITY = SELFPLAY_PRIORITY + 1  # before the loop's selfplay, after all other jobs
 SYNC_WAIT_S = 10.0
-PLANNED_MAX = 1000  # files in a response
+PLANNED_MAX = 1000  # most files that the response with a sync plan lists
 
 
 def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers:
-    """The handler, by route."""
+    """Return the handler, by route."""
     lock = asyncio.Lock()
 
     async def export(request: web.Request) -> web.Response:
@@ -52,10 +52,12 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
         async with asyncio.timeout(READY_S), lock:
             window, problems = await inputs.fetch_replay_window(game)
             shards = await asyncio.to_thread(_replace_exported_shards, node.folder, game, window)
+
         if not window:
             problems.append(f"the cluster has counted no games of {game} yet")
         elif len(shards) < len(window):
             problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
+
         response = pipeline_triggers.ExportResponse(
             output_path=str(node.folder.exports(game)),
             shards=len(shards),
@@ -69,7 +71,10 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
 
 
 def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[FileRef]) -> list[FileRef]:
-    """Copy the shards that are on this node and return them. They replace the previous export, if there are any."""
+    """Copy the window's shards that are on this node to the export folder, and return them.
+
+    The other shards of the previous export are removed, unless nothing could be exported.
+    """
     target = folder.exports(game)
     exported = dict[str, FileRef]()
     make_folder(target)
@@ -78,6 +83,7 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
         files = (arrays, arrays.with_suffix(MANIFEST_SUFFIX))  # the manifest last, because it marks a shard as complete
         if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in files):
             exported[shard.stem] = shard
+
     for path in target.glob(SHARD_PATTERN):
         if exported and path.stem not in exported:
             remove_shard(path)
@@ -86,7 +92,7 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
 
 
 def manual_job_handlers(node: NodeFacade) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def selfplay(request: web.Request) -> web.Response:
         body = await parse_request_body(request, pipeline_triggers.SelfplayRequest)
@@ -99,7 +105,7 @@ def manual_job_handlers(node: NodeFacade) -> Handlers:
     async def scheduling(request: web.Request) -> web.Response:
         game = parse_game_param(request) or node.settings.games[0]
         is_training = parse_choice_param(request, "kind", ("selfplay", "training")) == "training"
-        command = node.build_training_job(game) if is_training else _build_selfplay_job(node, game, 0)
+        command = node.build_training_job(game) if is_training else _build_selfplay_job(node, game, games=0)
         return json_response(_preview_node_schedules(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
@@ -114,7 +120,10 @@ def manual_job_handlers(node: NodeFacade) -> Handlers:
 
 
 def pin_job_to_node(node: NodeFacade, command: Enqueue, target: str | None) -> Enqueue:
-    """Pin a job to a node, by default the best one; RequestError if that is unknown or cannot run it."""
+    """Return the command with its job pinned to `target`, or to the best node if `target` is None.
+
+    Raises RequestError if that node is unknown or cannot run the job.
+    """
     require_schema(node.state.schema_version, 2, "running a job on a chosen node")
     chosen = next((ranked for ranked in _rank_nodes_for_job(node, command) if target in {None, ranked.node}), None)
     if chosen is None:
@@ -141,20 +150,25 @@ def _rank_nodes_for_job(node: NodeFacade, command: Enqueue) -> tuple[RankedNode,
     job = Job(id="requested", task=command.task, priority=0, cores=command.cores, attempts_max=1, queued_at=0)
     trust = TrustPolicy.from_settings(node.settings, node.local.membership.reliability.quarantined)
     jobs = node.state.jobs.active.values()
-    pinned = Counter(other.pinned_node for other in jobs if other.pinned_node and other.kind == "selfplay")
-    return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
+    pinned_counts = Counter(other.pinned_node for other in jobs if other.pinned_node and other.kind == "selfplay")
+    return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned_counts)
 
 
 def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_triggers.NodeRankingResponse:
+    """Rank the nodes for a job, and add each node's selfplay targets and the game that it would play next."""
     scheduler = SelfplayScheduler(node.settings)
     machines = node.local.machines
     rows = []
     unfit = node.local.unfit_nodes
     configs = scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
+
     for ranked in _rank_nodes_for_job(node, command):
         member = node.state.members[ranked.node]
-        usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
-        targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
+        usable_resources = {
+            "gpus": usable_gpus(member, machines.get(member.node)),
+            "cores": member.cores if ranked.parts else 0,
+        }
+        targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable_resources))
         row = pipeline_triggers.NodeScoreAndPlan(
             node_id=ranked.node,
             score=ranked.score,
@@ -169,7 +183,7 @@ def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_trig
 
 
 def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def plan(_request: web.Request) -> web.Response:
         planned = (file for replicator in exchange.replicators for file in replicator.planned_fetches())
@@ -177,17 +191,19 @@ def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:
-        what = (await parse_request_body(request, SyncRequest)).what
-        passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
-        before = sum(it.fetched for it in passes)
+        body = await parse_request_body(request, SyncRequest)
+        triggers = [replicator.passes for replicator in exchange.replicators if body.what in {"all", replicator.what}]
+        fetched_before = sum(trigger.fetched for trigger in triggers)
+
         done = True
-        for it in passes:
-            done &= await it.trigger_and_await_pass(SYNC_WAIT_S / len(passes))
+        for trigger in triggers:
+            done &= await trigger.trigger_and_await_pass(SYNC_WAIT_S / len(triggers))
+
         response = SyncResponse(
             done=done,
-            files=sum(it.fetched for it in passes) - before,
+            files=sum(trigger.fetched for trigger in triggers) - fetched_before,
             nodes=tuple(sorted(exchange.live_peers())),
-            problems=tuple(problem for it in passes for problem in it.problems),
+            problems=tuple(problem for trigger in triggers for problem in trigger.problems),
         )
         return json_response(response)
 
@@ -195,16 +211,18 @@ def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
 
 
 def start_training_handlers(node: NodeFacade) -> Handlers:
-    """The handler, by route."""
+    """Return the handler, by route."""
 
     async def train(request: web.Request) -> web.Response:
         body = await parse_request_body(request, TrainRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
-        state = node.state
-        running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
-        if running is not None:
-            raise RequestError(f"training job {running.id} is in progress; try again when it has finished", 409)
+        for job in node.state.jobs.active.values():
+            if job.kind == "training" and job.game == game:
+                raise RequestError(f"training job {job.id} is in progress; try again when it has finished", 409)
+
         command = node.build_training_job(game, body.size, body.node)
-        return await enqueue_job(node, command if body.node is None else pin_job_to_node(node, command, body.node))
+        if body.node is not None:
+            command = pin_job_to_node(node, command, body.node)
+        return await enqueue_job(node, command)
 
     return {"POST /admin/train": train}

@@ -15,11 +15,11 @@ from p2p.auth.principals import Principal
 from p2p.transport.server.error_responses import parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
-ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
+ADMIN = Principal.ADMIN.value  # the author that the replicated state records for an admin's command
 
 
 def halt_handlers(node: NodeFacade) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def halt(request: web.Request) -> web.Response:
         body = await parse_request_body(request, HaltRequest)
@@ -34,7 +34,7 @@ def halt_handlers(node: NodeFacade) -> Handlers:
 
 
 def command_result_response(result: CommandResult) -> web.Response:
-    """The response with the result of a command."""
+    """Build the response that says whether a command was accepted, and if not, why."""
     code = "" if result.refusal is None else result.refusal.code
     response = CommandResponse(changed=result.accepted, seq=result.seq, reason=result.reason, reason_code=code)
     return json_response(response)

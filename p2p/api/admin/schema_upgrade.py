@@ -20,19 +20,22 @@ from p2p.transport.server.error_responses import Handler, RequestError, parse_re
 from p2p.transport.server.json_io import Handlers, json_response
 
 FINALIZE = "POST /admin/upgrade/finalize"
-LEADER_S = PROBE_S + 1.0
+LEADER_S = PROBE_S + 1.0  # how long to wait for the leader's status
 
 
 def schema_upgrade_handlers(
     upgrade: SchemaUpgrade, via_leader: Callable[[Handler], Handler], seed_settings: Callable[[], Awaitable[None]]
 ) -> Handlers:
-    """The handlers for users, by route; `via_leader` makes a handler forward its requests to the leader."""
+    """Return the handlers for users, by route. `via_leader` makes a handler forward its requests to the leader."""
 
     async def own_status(_request: web.Request) -> web.Response:
         return json_response(await upgrade.status())
 
     async def status(request: web.Request) -> web.StreamResponse:
-        """Prefer the leader, which hears from all members; it may be missing, or unaware of the newest schema."""
+        """Respond with the leader's upgrade status, because the leader hears from all members.
+
+        If the leader does not respond or lacks the newest schema, respond with this node's own.
+        """
         with suppress(RequestError, TimeoutError):
             async with asyncio.timeout(LEADER_S):
                 if not await upgrade.leader_lacks_schema(SCHEMA_NEWEST):
@@ -44,14 +47,14 @@ def schema_upgrade_handlers(
     async def finalize(request: web.Request) -> web.Response:
         body = await parse_request_body(request, FinalizeRequest)
         result = await upgrade.finalize(ignore_offline=body.ignore_offline)
-        await seed_settings()  # so that no election after this response can change them
+        await seed_settings()  # once the settings are stored, no later election can change them
         return json_response(result)
 
     return {"GET /upgrade": status, FINALIZE: finalize}
 
 
 def upgrade_old_leader_errors(upgrade: SchemaUpgrade) -> Mapping[str, ForwardedBodyRewriters]:
-    """Name all members that are too old if the leader is one of them.
+    """Return rewriters that refuse a finalization if the leader is too old, and name all outdated members.
 
     Such a leader lacks the route, or would finalize to the newest schema that it knows and report success.
     """
@@ -62,7 +65,8 @@ def upgrade_old_leader_errors(upgrade: SchemaUpgrade) -> Mapping[str, ForwardedB
         return content
 
     async def explain(content: bytes) -> bytes:
-        if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
+        error_body = parse_error_body(content)
+        if error_body is not None and error_body.code == "not_found":
             await upgrade.require_members_ready(ignore_offline=False)
         return content
 
@@ -70,7 +74,10 @@ def upgrade_old_leader_errors(upgrade: SchemaUpgrade) -> Mapping[str, ForwardedB
 
 
 def schema_version_handlers() -> Handlers:
-    """The handler for other nodes. A joining node mounts it too, because a missing route means an old release."""
+    """Return the handler that tells other nodes which schema this node supports.
+
+    A joining node mounts it too, because callers take a missing route to mean an old release.
+    """
 
     async def supported(_request: web.Request) -> web.Response:
         return json_response(SupportedSchema(supported_schema=SCHEMA_NEWEST))

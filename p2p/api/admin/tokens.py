@@ -16,28 +16,29 @@ from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
-CONTACTS_MAX = 3  # voter addresses in a join token
+CONTACTS_MAX = 3  # most voter addresses in a join token
 
 
 def access_token_handlers(leader: NodeFacade) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:
         body = await parse_request_body(request, guest_tokens.CreateTokensRequest)
-        rows = []
         contacts = list_voter_contacts(leader.state)[:CONTACTS_MAX]
         until = leader.clock() + body.for_s
         if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
+
+        rows = []
         for _ in range(body.uses):
-            record, token = (
+            command, token = (
                 make_view_token(until) if body.look else guest_tokens.create_join_token(leader.state, contacts, until)
             )
-            result = await leader.local.write(record)
+            result = await leader.local.write(command)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
-            name = record.name if isinstance(record, AddViewToken) else record.node
-            rows.append(guest_tokens.TokenRow(node=name, until=float(record.expires_at), token=token, look=body.look))
+            name = command.name if isinstance(command, AddViewToken) else command.node
+            rows.append(guest_tokens.TokenRow(node=name, until=float(command.expires_at), token=token, look=body.look))
         return json_response(guest_tokens.TokensResponse(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:

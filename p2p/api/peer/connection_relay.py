@@ -1,9 +1,9 @@
 """Handlers by which this node relays calls to nodes that cannot be dialled (p2p/transport/relay_server.py).
 
-GET /cluster/relay           the connection of the request is parked here, for others that call its sender
-GET /cluster/relay/{node}    the connection of the request becomes one to a node that has parked here
+GET /cluster/relay           parks the request's connection here, so that others can call its sender through it
+GET /cluster/relay/{node}    joins the request's connection to one that `node` has parked here
 
-Both get status 101, and what follows is not HTTP for this node.
+Both respond with status 101. After that, this node passes the bytes on without reading them as HTTP.
 """
 
 import socket
@@ -20,7 +20,7 @@ SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade
 
 
 def relay_handlers(relay: RelayServer) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def park(request: web.Request) -> web.Response:
         _require_tcp_upgrade(request)
@@ -51,7 +51,10 @@ def _require_tcp_upgrade(request: web.Request) -> None:
 
 
 def _hijack_connection(request: web.Request) -> socket.socket:
-    """Respond with 101 and take the connection of a request from aiohttp; ConnectionError if its client is gone."""
+    """Respond with 101 and take the connection of a request from aiohttp.
+
+    Raises ConnectionError if its client is gone.
+    """
     transport = request.transport
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the client is gone")

@@ -28,16 +28,16 @@ from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
-WAIT_MAX_S = 30.0  # of a long poll
-CATCH_UP_S = 5.0  # until this voter has the state version on which a command is based
-PROPOSE_S = 8.0  # less than a proposing node waits for one voter
+WAIT_MAX_S = 30.0  # the longest that a long poll is held
+CATCH_UP_S = 5.0  # how long to wait for the state version on which a command is based
+PROPOSE_S = 8.0  # time limit for a commit; shorter than the proposing node waits for one voter
 NUMBER_MAX = (1 << 62) - 1
-INLINE_BYTES_MAX = 64 << 10  # of a response that is compressed on the event loop, in about a millisecond
+INLINE_BYTES_MAX = 64 << 10  # responses up to this size are compressed on the event loop, in about a millisecond
 OCTETS = "application/octet-stream"
 
 
 def voter_status_handlers(view: VoterMonitor, check: DivergenceChecker) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def voters(_request: web.Request) -> web.Response:
         return json_response(await view.collect_status())
@@ -58,9 +58,9 @@ def watch_and_propose_handlers(
     wall: Callable[[], float],
     may_count: Callable[[str], bool] = lambda _: False,
 ) -> Handlers:
-    """The handlers, by route; `wall` gives unix seconds by the machine's clock.
+    """Return the handlers through which non-voters watch the state and propose commands.
 
-    `may_count` returns whether a guest may count its own games.
+    `wall` returns unix seconds by the machine's clock. `may_count` returns whether a guest may count its own games.
     """
     compress_once = lru_cache(FRAMES_MAX)(compress_response)  # many non-voters get the same response
 
@@ -68,14 +68,16 @@ def watch_and_propose_handlers(
         _require_voter(voters)
         if _parse_uint_param(request, "copied"):
             voters.copy_holders.add(request[SENDER])
-        snapshot = _parse_uint_param(request, "dump", -1)
-        wanted = WatchRequest(
-            _parse_uint_param(request, "since"),
-            min(WAIT_MAX_S, float(_parse_uint_param(request, "wait"))),
-            None if snapshot < 0 else (snapshot, _parse_uint_param(request, "offset")),
-        )
+
+        snapshot_version = _parse_uint_param(request, "dump")
+        since = _parse_uint_param(request, "since")
+        wait_s = min(WAIT_MAX_S, float(_parse_uint_param(request, "wait")))
+        snapshot_position = None
+        if "dump" in request.query:
+            snapshot_position = (snapshot_version, _parse_uint_param(request, "offset"))
         wants_zlib = _parse_uint_param(request, "zlib")
-        content = await feed.answer(wanted)
+
+        content = await feed.answer(WatchRequest(since, wait_s, snapshot_position))
         if wants_zlib:
             is_small = len(content) <= INLINE_BYTES_MAX
             content = compress_once(content) if is_small else await asyncio.to_thread(compress_once, content)
@@ -84,11 +86,14 @@ def watch_and_propose_handlers(
     async def propose(request: web.Request) -> web.Response:
         _require_voter(voters)
         content = encode(await parse_request_body(request, CommandEnvelope))
+
+        # The command must be checked against a state that is at least as new as its sender's.
         consensus = node.local.consensus
-        made_at = _parse_uint_param(request, "version")
-        if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
-            text = f"this voter is behind: its copy of the cluster state has not reached version {made_at} yet"
+        base_version = _parse_uint_param(request, "version")
+        if await consensus.changed(base_version - 1, CATCH_UP_S) < base_version:
+            text = f"this voter is behind: its copy of the cluster state has not reached version {base_version} yet"
             raise RequestError(f"{text}; try again", 503, code="behind")
+
         command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
         sender = request[SENDER]
@@ -97,17 +102,21 @@ def watch_and_propose_handlers(
         )
         if refusal is not None:
             raise RequestRefusedError(refusal)
+
         result = await consensus.propose(content, PROPOSE_S)
         return json_response(ProposeResponse(result=encode_result(result, command), version=consensus.version))
 
     return {"GET /cluster/watch": watch, "POST /cluster/propose": propose}
 
 
-def _parse_uint_param(request: web.Request, name: str, default: int = 0) -> int:
-    """A query parameter as a number, `default` if it is absent; RequestError if it is not a number."""
+def _parse_uint_param(request: web.Request, name: str) -> int:
+    """Return a query parameter as a non-negative integer, or 0 if it is absent.
+
+    Raises RequestError if it is not such a number.
+    """
     text = request.query.get(name)
     if text is None:
-        return default
+        return 0
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) <= NUMBER_MAX):
         raise RequestError(f"query parameter {name} is {text[:20]!r}; use a number")
     return int(text)

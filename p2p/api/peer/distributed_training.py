@@ -18,7 +18,7 @@ from ringrift_core.errors import RingriftError, StorageError
 
 
 def checkpoint_copy_handlers(runs: RunReplicator) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def store_copy(request: web.Request) -> web.Response:
         ref = await parse_request_body(request, RunCopyRef)
@@ -38,7 +38,7 @@ def checkpoint_copy_handlers(runs: RunReplicator) -> Handlers:
 
 
 def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def join(request: web.Request) -> web.Response:
         await parse_request_body(request, HelperRecruitRequest)
@@ -64,7 +64,7 @@ def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
 
 
 def ddp_rendezvous_handlers(runs: MultiNodeRunCoordinator) -> Handlers:
-    """The handler through which DDP helpers find their run."""
+    """Return the handler through which DDP helpers find their run."""
 
     async def invite(request: web.Request) -> web.Response:
         try:

@@ -16,11 +16,11 @@ from p2p.transport.server.error_responses import RequestError, parse_request_bod
 from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
-TIME_MAX = 10**12
+TIME_MAX = 10**12  # the largest unix time that a query may name
 
 
 def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers through which nodes list, collect and audit the shards of guests."""
 
     async def policy(_request: web.Request) -> web.Response:
         return json_response(exchange.policy.current)
@@ -31,10 +31,12 @@ def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
         return json_response(ShardListing(refs=tuple(refs[:LISTED_MAX])))
 
     async def hand_over(_request: web.Request) -> web.Response:
-        return json_response(ShardListing(refs=tuple((await exchange.replicator.flush_before_leaving())[:LISTED_MAX])))
+        waiting_shards = await exchange.replicator.flush_before_leaving()
+        return json_response(ShardListing(refs=tuple(waiting_shards[:LISTED_MAX])))
 
     async def audit(request: web.Request) -> web.Response:
-        return json_response(await exchange.auditor.audit(await parse_request_body(request, AuditRequest)))
+        body = await parse_request_body(request, AuditRequest)
+        return json_response(await exchange.auditor.audit(body))
 
     return {
         "GET /cluster/audit-policy": policy,
@@ -45,7 +47,7 @@ def guest_audit_handlers(exchange: PeerFileExchange) -> Handlers:
 
 
 def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
-    """The handler, by route."""
+    """Return the handler through which another node asks this one to copy a shard."""
 
     async def copy(request: web.Request) -> web.Response:
         ref = await parse_request_body(request, FileRef)
@@ -57,7 +59,7 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
 
 
 def chain_parent_handlers(plans: RelayChainPlanner) -> Handlers:
-    """The handler, by route."""
+    """Return the handler that tells a node from which other node to download a file."""
 
     async def parent(request: web.Request) -> web.Response:
         body = await parse_request_body(request, ChainParentRequest)
@@ -67,7 +69,7 @@ def chain_parent_handlers(plans: RelayChainPlanner) -> Handlers:
 
 
 def game_handover_handlers(games: UnfinishedGameTransfer) -> Handlers:
-    """The handler, by route."""
+    """Return the handler through which another node hands over its unfinished selfplay games."""
 
     async def adopt_games(request: web.Request) -> web.Response:
         try:

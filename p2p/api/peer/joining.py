@@ -12,7 +12,7 @@ from aiohttp import web
 from p2p.api.auth_middleware import PEER, RequestRefusedError
 from p2p.auth.node_key import NodeKey
 from p2p.auth.schema_fence import parse_schema_header
-from p2p.membership.addresses import dial_back as proofs
+from p2p.membership.addresses import dial_back
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest
 from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -20,7 +20,7 @@ from p2p.transport.server.json_io import Handlers, json_response
 
 
 def join_handlers(admission: JoinAdmission) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def get_node_info(_request: web.Request) -> web.Response:
         return json_response(admission.node_info())
@@ -40,17 +40,17 @@ def join_handlers(admission: JoinAdmission) -> Handlers:
     return {"GET /cluster/who": get_node_info, "POST /cluster/adopt": adopt, "POST /cluster/join": join}
 
 
-def reachability_handlers(key: NodeKey, service: proofs.DialBackService) -> Handlers:
-    """The handlers, by route."""
+def reachability_handlers(key: NodeKey, service: dial_back.DialBackService) -> Handlers:
+    """Return the handlers, by route."""
 
     async def proof(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, proofs.KeyProofRequest)
-        if body.nonce.startswith(proofs.OWN_NONCE_PREFIX):
+        body = await parse_request_body(request, dial_back.KeyProofRequest)
+        if body.nonce.startswith(dial_back.OWN_NONCE_PREFIX):
             raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
-        return json_response(proofs.sign_key_proof(key, body))
+        return json_response(dial_back.sign_key_proof(key, body))
 
     async def reach(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, proofs.DialBackRequest)
+        body = await parse_request_body(request, dial_back.DialBackRequest)
         return json_response(await service.dial_back(body, request[PEER].address))
 
     return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

@@ -25,7 +25,7 @@ from p2p.transport.server.json_io import Handlers, raw_json_response
 
 
 def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def accept(request: web.Request) -> web.StreamResponse:
         socket = web.WebSocketResponse(timeout=CLOSE_S, max_msg_size=MESSAGE_BYTES_MAX, compress=False)
@@ -37,7 +37,8 @@ def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Han
         return socket
 
     async def receive_event(request: web.Request) -> web.Response:
-        await broadcaster.handle_remote_event(request[SENDER], await parse_request_body(request, BroadcastEvent))
+        event = await parse_request_body(request, BroadcastEvent)
+        await broadcaster.handle_remote_event(request[SENDER], event)
         return web.Response(status=204)
 
     return {"GET /cluster/gossip": accept, "POST /cluster/event": receive_event}
@@ -54,7 +55,7 @@ def _parse_session_key(text: str) -> bytes:
 
 
 def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
-    """The handler, by route."""
+    """Return the handler, by route."""
     membership = leader.local.membership
 
     async def heartbeat(request: web.Request) -> web.Response:
@@ -64,17 +65,21 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")
+
         state = leader.state
-        at = clocks.monotonic()
+        now = clocks.monotonic()
         member = state.members.get(node)
-        known = is_current_session(state, node, report.session)
-        if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, at):
+        is_current = is_current_session(state, node, report.session)
+        if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, now):
             text = f"another process is running as {node}, with a copy of its data folder"
             raise RequestError(text, 409, code=CLONE_CODE)
-        if known:
-            membership.record_heartbeat(node, report, at)
-        summary = membership.leader_summary(state, at)
+        if is_current:
+            membership.record_heartbeat(node, report, now)
+
+        summary = membership.leader_summary(state, now)
         summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
+
+        # Older nodes get only the fields that they can read. Newer ones ask for the others in the query.
         wants_gauges = GAUGES in request.query
         is_extended = EXTENDED_QUERY in request.query
         if not is_extended:
@@ -82,12 +87,12 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         response = HeartbeatResponse(
             epoch=state.epoch,
             wall=clocks.wall(),
-            known=known,
+            known=is_current,
             word=summary,
             reads_gauges=wants_gauges,
             reads_extended=is_extended,
         )
-        excluded = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
-        return raw_json_response(response.model_dump_json(exclude=excluded))
+        excluded_fields = None if wants_gauges else {"word": {"jobs": {"__all__": {"gauge"}}}}
+        return raw_json_response(response.model_dump_json(exclude=excluded_fields))
 
     return {"POST /cluster/heartbeat": heartbeat}

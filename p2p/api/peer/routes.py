@@ -30,7 +30,7 @@ from p2p.training.ddp_invitation import DdpInvitation
 from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 
 EVENT_BYTES_MAX = 16 << 10
-COMMAND_BYTES_MAX = 1 << 20  # as much as a record of the log may have (managers/log/log_format.py)
+COMMAND_BYTES_MAX = 1 << 20  # the size limit of a log record (managers/log/log_format.py)
 MANIFEST_PARAMS = (
     QueryParam("kind", "only files of this kind: net, shard, match or gauntlet"),
     QueryParam("game", "a configuration"),

@@ -25,12 +25,12 @@ class NodeChampionProvider:
         self._load_lock = asyncio.Lock()
 
     def handlers(self, workers: MoveWorkerPool) -> Handlers:
-        """The handlers, by route."""
+        """Return the handlers, by route."""
         return {**ai_move_handlers(workers, self), "GET /champions/{sha256}": self._serve_champion_file}
 
     @property
     def cluster_id(self) -> str | None:
-        """The id of the cluster; None before it is founded."""
+        """The id of the cluster, or None before it is founded."""
         return self._node.state.cluster_id or None
 
     @property
@@ -39,7 +39,7 @@ class NodeChampionProvider:
         return bool(self._node.write_problem)
 
     def get_champion_info(self, game: str) -> ServedPlayer | None:
-        """The champion of a game; None if it has none."""
+        """Return the champion of a game, or None if it has none."""
         learner = self._node.state.learner(game)
         if (sha256 := learner.champion) is None:
             return None
@@ -47,29 +47,37 @@ class NodeChampionProvider:
         return ServedPlayer(name=CHAMPION, sha256=sha256, version=learner.net_version(sha256), **dict(rating))
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
-        """The champion with its net; the previous one until the new net has reached this node, else StorageError."""
+        """Return the champion of a game with its net, or None if the game has no champion.
+
+        Until a new champion's net has reached this node, the one that was loaded before is returned. Raises
+        StorageError if there is no such net either.
+        """
         async with self._load_lock:
             player = self.get_champion_info(game)
-            known = self._loaded.get(game)
+            cached = self._loaded.get(game)
             if player is None or player.sha256 is None:
                 return None
-            if known is not None and known.file.sha256 == player.sha256:
-                return LoadedChampion(player, known.file)
+            if cached is not None and cached.file.sha256 == player.sha256:
+                return LoadedChampion(player, cached.file)
+
             try:
                 content = await asyncio.to_thread(self._node.registry.files.read_blob, player.sha256)
             except StorageError as error:
-                if known is None:
+                if cached is None:
                     raise StorageError(f"the champion of {game} has not reached this node yet; try again") from error
-                return known
+                return cached
             self._loaded[game] = LoadedChampion(player, ChampionCheckpoint(game, player.sha256, content))
             return self._loaded[game]
 
     async def _serve_champion_file(self, request: web.Request) -> web.Response:
         sha256 = request.match_info["sha256"]
         state = self._node.state
-        game = next((it for it in map(str, CONFIG_KEYS) if state.learner(it).champion == sha256), None)
+        game = next(
+            (game_name for game_name in map(str, CONFIG_KEYS) if state.learner(game_name).champion == sha256), None
+        )
         if game is None:
             raise RequestError(f"{sha256} is not a current champion; GET /players lists the champions", 404)
+
         champion = await self.get_loaded_champion(game)
         if champion is None or champion.file.sha256 != sha256:
             raise StorageError(f"the champion of {game} has not reached this node yet; try again")

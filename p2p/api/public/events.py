@@ -29,17 +29,18 @@ TYPES_MAX = 100
 
 
 def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStreams) -> json_io.Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def events(request: web.Request) -> web.StreamResponse:
-        wanted = parse_event_filter(request)
+        event_filter = parse_event_filter(request)
         if SSE_CONTENT_TYPE in request.headers.get("Accept", ""):
-            last = request.headers.get(LAST_ID)
-            cursor = parse_cursor(last) if last else parse_since_param(request)
-            return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
+            last_event_id = request.headers.get(LAST_ID)
+            cursor = parse_cursor(last_event_id) if last_event_id else parse_since_param(request)
+            return await streams.stream_journal(request, journal.end if cursor is None else cursor, event_filter)
+
         limit = json_io.parse_limit_param(request)
         is_newest = json_io.parse_int_param(request, "newest", 0, 1)
-        page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, wanted)
+        page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, event_filter)
         page = replace(page, entries=page.entries[-limit:])
         return json_io.raw_json_response(await asyncio.to_thread(encode_event_page, page))
 
@@ -52,26 +53,35 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
 
 
 def encode_event_page(page: JournalPage) -> str:
-    """A page of events as the JSON of the response."""
+    """Serialize a page of events as the JSON body of a response."""
     rows = tuple(entry.row for entry in page.entries)
     return EventsResponse(events=rows, next=format_cursor(page.next), gap=page.gap).model_dump_json()
 
 
 def parse_since_param(request: web.Request) -> Cursor | None:
-    """The query parameter `since`, None if it is absent; InvalidArgumentError if it is not a cursor."""
+    """Return the query parameter `since`, or None if it is absent.
+
+    Raises InvalidArgumentError if it is not a cursor.
+    """
     text = json_io.get_query_param(request, "since")
     return parse_cursor(text) if text else None
 
 
 def parse_event_filter(request: web.Request) -> EventFilter:
-    """The filter in a query; RulesError or RequestError for one that can match no event."""
+    """Parse the event filter in a request's query.
+
+    Raises RulesError or RequestError for a value that no event can match.
+    """
     types = parse_event_types(request)
     weights = parse_importance_param(request)
     return EventFilter(types, weights, parse_game_param(request), json_io.get_query_param(request, "node"))
 
 
 def parse_importance_param(request: web.Request) -> frozenset[Importance]:
-    """The weights in a query; an empty set means all. RequestError for an unknown one."""
+    """Return the importances that the query parameter `weight` selects. An empty set selects all.
+
+    Raises RequestError for an unknown value.
+    """
     values = [value.lower() for value in parse_list_param(request, "weight")]
     if unknown := sorted(set(values) - set(get_args(Importance))):
         raise RequestError(f"unknown weight {unknown[0][:20]!r}; use one or more of {', '.join(get_args(Importance))}")
@@ -79,12 +89,16 @@ def parse_importance_param(request: web.Request) -> frozenset[Importance]:
 
 
 def parse_list_param(request: web.Request, name: str) -> list[str]:
-    """The comma-separated values of a query parameter."""
-    return [value.strip() for value in (json_io.get_query_param(request, name) or "").split(",") if value.strip()]
+    """Return the comma-separated values of a query parameter."""
+    text = json_io.get_query_param(request, name) or ""
+    return [value.strip() for value in text.split(",") if value.strip()]
 
 
 def parse_event_types(request: web.Request) -> frozenset[EventType]:
-    """The event types in the query; an empty set means all. InvalidArgumentError for an unknown one."""
+    """Return the event types that the query selects. An empty set selects all.
+
+    Raises InvalidArgumentError for an unknown type.
+    """
     names = parse_list_param(request, "types")
     if len(names) > TYPES_MAX:
         raise RequestError(f"at most {TYPES_MAX} event types can be requested at once")

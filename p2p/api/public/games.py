@@ -42,7 +42,7 @@ from ringrift_core.play.schemas import (
 )
 
 KINDS = ("selfplay", "gauntlet", "person")
-QUERIED_NODES_MAX = 16  # other nodes that are queried for a list
+QUERIED_NODES_MAX = 16  # most other nodes that are queried for a list
 QUERY_S = 5.0
 LIST_BYTES_MAX = 4 << 20
 GAME_BYTES_MAX = 64 << 20
@@ -76,45 +76,57 @@ class GameLookupApi:
         query = parse_games_query(request, await parse_model_param(self._node, request))
         if query.model is not None:  # other nodes may number their nets differently, or accept only digests
             request = request.clone(rel_url=request.rel_url.update_query(model=query.model))
-        own = json_or_raise(await self._play.request("games", **query._asdict()))
+        own_page = json_or_raise(await self._play.request("games", **query._asdict()))
         if SENDER in request:
-            return json_io.raw_json_response(own)
-        others = self._peers_by_latest_match()
-        pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
-        ends = (response.next for response in pages if response.next is not None)
-        end = max(ends, key=lambda it: parse_cursor(it)[0], default="")  # older games of that node are still missing
-        # Older nodes apply fewer filters
+            return json_io.raw_json_response(own_page)
+
+        peers = self._peers_by_latest_match()
+        pages = [GamesResponse.model_validate_json(own_page), *await self._query_nodes(peers, request, GamesResponse)]
+
+        # The merged page stops at the newest cursor of any node, because that node's older games are still missing.
+        cursors = (response.next for response in pages if response.next is not None)
+        end = max(cursors, key=lambda cursor: parse_cursor(cursor)[0], default="")
+        # Filter again, because older nodes apply fewer filters.
         rows = (row for response in pages for row in response.games if matches_query(row, query))
         return json_io.json_response(paginate_games(deduplicate_games(rows), end, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
-        make = self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
-        return json_io.raw_json_response(await self._live_cache.get_or_compute(("list", SENDER in request), make))
+        list_games = (
+            self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
+        )
+        return json_io.raw_json_response(await self._live_cache.get_or_compute(("list", SENDER in request), list_games))
 
     async def _list_local_live_games(self) -> bytes:
         return json_or_raise(await self._play.request("live"))
 
     async def _list_cluster_live_games(self, request: web.Request) -> bytes:
-        own = await self._list_local_live_games()
-        busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
-        nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.live_peers()]
-        pages = [LiveGamesResponse.model_validate_json(own)]
+        own_page = await self._list_local_live_games()
+        playing_nodes = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
+        nodes = [node for node in dict.fromkeys(playing_nodes) if node in self._exchange.live_peers()]
+        pages = [LiveGamesResponse.model_validate_json(own_page)]
         pages += await self._query_nodes(nodes, request, LiveGamesResponse)
         rows = sorted(deduplicate_games(row for response in pages for row in response.games), key=newest_first_key)
         return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
 
     async def _get_live_game(self, request: web.Request) -> web.Response:
-        key = request.match_info["id"], parse_from_ply_param(request), SENDER in request
-        make = partial(self.fetch_recording, key[0], key[1], own_only=key[2])
-        return json_io.raw_json_response(await self._live_cache.get_or_compute(key, make))
+        game_id = request.match_info["id"]
+        first_ply = parse_from_ply_param(request)
+        own_only = SENDER in request
+        fetch = partial(self.fetch_recording, game_id, first_ply, own_only=own_only)
+        return json_io.raw_json_response(await self._live_cache.get_or_compute((game_id, first_ply, own_only), fetch))
 
     async def _get_game(self, request: web.Request) -> web.Response:
         own_only = SENDER in request
-        first = parse_from_ply_param(request)
-        return json_io.raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
+        first_ply = parse_from_ply_param(request)
+        return json_io.raw_json_response(
+            await self.fetch_recording(request.match_info["id"], first_ply, own_only=own_only)
+        )
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
-        """A game as JSON (`GameRecording`), with its plies from `first` on; RequestError if no node has it."""
+        """Return a game as JSON (`GameRecording`), with its plies from `first` on.
+
+        Raises RequestError if no node has it.
+        """
         response = await self._play.request("game", game=game_id, first=first)
         return await self._unwrap_or_query_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
@@ -130,53 +142,59 @@ class GameLookupApi:
     async def _unwrap_or_query_holders(
         self, response: WorkerHttpResponse, path: str, holders: Iterable[str], *, own_only: bool
     ) -> bytes:
-        """The response of this node or, if the game is not here, of one that has it."""
+        """Return the body of this node's response, or if that is a 404, of another node that has the game."""
         if response.status != 404 or own_only:
             return json_or_raise(response)
+
         missing = json.loads(response.content)
         stem = missing["stem"]
-        named = (missing["node"], *self._exchange.peers.holders_of_digest_prefix(stem)) if stem else ()
-        others = self._exchange.live_peers()
+        file_holders = (missing["node"], *self._exchange.peers.holders_of_digest_prefix(stem)) if stem else ()
+        live_peers = self._exchange.live_peers()
         calls = self._exchange.calls
-        for node in dict.fromkeys((missing["node"], *named, *holders)):
-            if node in others:
+        for node in dict.fromkeys((missing["node"], *file_holders, *holders)):
+            if node in live_peers:
                 with suppress(CallError):
                     return await calls.request(node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX)
         return json_or_raise(response)
 
-    async def _query_nodes(self, nodes: Iterable[str], request: web.Request, kind: type[GameListT]) -> list[GameListT]:
-        """The responses of other nodes to the same query; nodes that do not respond are left out."""
+    async def _query_nodes(
+        self, nodes: Iterable[str], request: web.Request, schema: type[GameListT]
+    ) -> list[GameListT]:
+        """Return the responses of other nodes to the same query. Nodes that do not respond are left out."""
         path = request.path + (f"?{urlencode(request.query)}" if request.query else "")
         calls = self._exchange.calls
 
         async def query_node(node: str) -> GameListT | None:
             try:
                 content = await calls.request(node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX)
-                return await asyncio.to_thread(kind.model_validate_json, content)
+                return await asyncio.to_thread(schema.model_validate_json, content)
             except (CallError, ValidationError):
                 return None
 
-        found = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))
-        return [response for response in found if response is not None]
+        responses = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))
+        return [response for response in responses if response is not None]
 
     def _peers_by_latest_match(self) -> list[str]:
-        """The other nodes, those with the latest matches first."""
-        latest = dict.fromkeys(sorted(self._exchange.live_peers()), 0)
+        """Return the other nodes, those with the latest matches first."""
+        latest_match_at = dict.fromkeys(sorted(self._exchange.live_peers()), 0)
         for holders in self._exchange.peers.holders_by_digest("match").values():
             for node, ref in holders:
-                if node in latest:
-                    latest[node] = max(latest[node], ref.at)
-        return sorted(latest, key=lambda node: -latest[node])
+                if node in latest_match_at:
+                    latest_match_at[node] = max(latest_match_at[node], ref.at)
+        return sorted(latest_match_at, key=lambda node: -latest_match_at[node])
 
     def _find_gauntlet_nodes(self, candidate: str) -> Iterator[str]:
-        """The nodes that have played a gauntlet of a net, the latest first."""
+        """Yield the nodes that have played a gauntlet of a net, the latest first."""
         for job in reversed(self._node.state.jobs.finished.values()):
             if isinstance(job.task, GauntletTask) and job.task.candidate.startswith(candidate) and job.node:
                 yield job.node
 
 
 def parse_games_query(request: web.Request, model: str | None) -> GamesQuery:
-    """The filters and page of a request; RequestError if a parameter is not valid."""
+    """Return the filters and page of a request.
+
+    Raises RequestError if a parameter is not valid.
+    """
     cursor = json_io.get_query_param(request, "cursor")
     try:
         after = None if cursor is None else parse_cursor(cursor)
@@ -199,17 +217,20 @@ def parse_games_query(request: web.Request, model: str | None) -> GamesQuery:
 
 
 def json_or_raise(response: WorkerHttpResponse) -> bytes:
-    """The JSON of a response; RequestError if it is an error."""
+    """Return the JSON of a response.
+
+    Raises RequestError if it is an error.
+    """
     if response.status != 200:
         raise RequestError(json.loads(response.content)["message"], response.status)
     return response.content
 
 
 def parse_from_ply_param(request: web.Request) -> int:
-    """The query parameter `from`: the number of the first ply to return."""
+    """Return the query parameter `from`: the number of the first ply to return."""
     return json_io.parse_int_param(request, "from", 0, 999_999)
 
 
 def deduplicate_games(rows: Iterable[GameRow]) -> Iterable[GameRow]:
-    """The rows without those whose game is already listed."""
+    """Return one row for each game id."""
     return {row.id: row for row in rows}.values()

@@ -4,7 +4,7 @@ A curve is on the node that has run the job; this node queries it (query_forward
 curve in the replicated state is used.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 
 from aiohttp import web
@@ -31,57 +31,59 @@ from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
 KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial", "rating")
-POINTS_MAX = 500  # of a curve
+POINTS_MAX = 500  # most points in a loss curve
 
 
 def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def jobs(request: web.Request) -> web.Response:
-        wanted = await _parse_job_filter(source, request)
+        job_filter = await _parse_job_filter(source, request)
         state = source.state
-        work = source.job_activity
+        activity = source.job_activity
         limit = parse_limit_param(request)
-        eta = build_eta_estimator(state, source.settings, source.clock(), work)
+        eta = build_eta_estimator(state, source.settings, source.clock(), activity)
 
-        def make() -> JobsResponse:
-            found, total = job_details.list_job_rows(eta, work, wanted, limit)
-            return JobsResponse(jobs=found, total=total)
+        def build_response() -> JobsResponse:
+            rows, total = job_details.list_job_rows(eta, activity, job_filter, limit)
+            return JobsResponse(jobs=rows, total=total)
 
-        return await build_response_in_thread(make)
+        return await build_response_in_thread(build_response)
 
-    async def job(request: web.Request) -> web.Response:
+    async def show_job(request: web.Request) -> web.Response:
         return await build_response_in_thread(_defer_job_response(source, require_job(source, request)))
 
     async def curve(request: web.Request) -> web.Response:
-        found = require_job(source, request)
-        if not isinstance(found.task, TrainingTask):
-            raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
-        node = require_job_node(source, found)
+        job = require_job(source, request)
+        if not isinstance(job.task, TrainingTask):
+            raise RequestError(f"{job.id} is not a training job, so it has no loss curve", 404)
+
+        node = require_job_node(source, job)
         try:
             if peers.should_forward_to(request, node):
-                return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
-            activity = source.job_activity.get(found.id)
-            return await build_response_in_thread(partial(_read_loss_curve, source.folder, found, activity))
+                return json_response(await peers.fetch_record(node, f"/jobs/{job.id}/curve", LossCurveResponse))
+            activity = source.job_activity.get(job.id)
+            return await build_response_in_thread(partial(_read_loss_curve, source.folder, job, activity))
         except RequestError:
-            if (replicated := _read_curve_from_state(source, found)) is None:
+            if (replicated := _read_curve_from_state(source, job)) is None:
                 raise
             return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
-        found = require_job(source, request)
+        job = require_job(source, request)
         body = await parse_request_body(request, CancelJobRequest)
-        result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
+        result = await source.local.write(Cancel(job=job.id, reason=body.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
-        ended = source.state.jobs.get(found.id) or found
-        response = await run_in_thread(_defer_job_response(source, ended))
-        reason = f"{response.why}; {job_details.describe_cancel_effect(ended)}"
+
+        cancelled_job = source.state.jobs.get(job.id) or job
+        response = await run_in_thread(_defer_job_response(source, cancelled_job))
+        reason = f"{response.why}; {job_details.describe_cancel_effect(cancelled_job)}"
         return json_response(response.model_copy(update={"why": reason}))
 
     return {
         "GET /jobs": jobs,
-        "GET /jobs/{id}": job,
+        "GET /jobs/{id}": show_job,
         "GET /jobs/{id}/curve": curve,
         "POST /admin/jobs/{id}/cancel": cancel,
     }
@@ -95,16 +97,22 @@ async def _parse_job_filter(source: NodeFacade, request: web.Request) -> job_det
 
 
 def require_job(source: NodeFacade, request: web.Request) -> Job:
-    """The job that the path names; RequestError if the state does not know it."""
+    """Return the job that the path names.
+
+    Raises RequestError if the state does not know it.
+    """
     name = request.match_info["id"]
-    found = source.state.jobs.get(name)
-    if found is None:
+    job = source.state.jobs.get(name)
+    if job is None:
         raise RequestError(f"unknown job {name}; only the most recently finished jobs are kept", 404)
-    return found
+    return job
 
 
 def require_job_node(source: NodeFacade, job: Job) -> str:
-    """The node that has a job, or had it last; RequestError if none had."""
+    """Return the node that runs a job, or that ran it last.
+
+    Raises RequestError if the job has not started yet.
+    """
     node = job_details.find_job_node(job, source.journal.latest(EVENTS_KEPT_MAX))
     if node is None:
         raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
@@ -124,22 +132,28 @@ def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobRespons
         quarantined,
         local.node_schemas(),
     )
-    work = source.job_activity.get(job.id)
+    activity = source.job_activity.get(job.id)
     entries = source.journal.latest(EVENTS_KEPT_MAX)
-    return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, context, entries)))
+    return lambda: JobResponse(**dict(job_details.build_job_detail(job, activity, context, entries)))
 
 
-def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
-    """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
+def _read_loss_curve(folder: NodeFolder, job: Job, activity: JobActivity | None) -> LossCurveResponse:
+    """Return the curve of a training run on this node.
+
+    Raises RequestError if its files are gone, or it has no points yet.
+    """
     try:
         points = read_loss_curve(folder.run(job.id), POINTS_MAX)
     except StorageError:
-        if work is None:
+        if activity is None:
             text = f"the files of {job.id} have been deleted, or the job has not run any training steps yet"
             raise RequestError(text, 404) from None
         points = ()
-    rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
-    return LossCurveResponse(points=tuple(rows), steps=next(_total_step_candidates(job, work)))
+    rows = (
+        LossCurvePoint(step=point.step, at=point.at, loss=dict(point.loss), rows_per_s=point.rows_per_s)
+        for point in points
+    )
+    return LossCurveResponse(points=tuple(rows), steps=_count_total_steps(job, activity))
 
 
 def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | None:
@@ -152,12 +166,12 @@ def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | 
     return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 
-def _total_step_candidates(job: Job, work: JobActivity | None) -> Iterator[int]:
-    """A run's total steps, the most reliable figure first: it may take fewer than its task allows."""
+def _count_total_steps(job: Job, activity: JobActivity | None) -> int:
+    """Return a run's total steps, from the most reliable source. A run may take fewer than its task allows."""
     if isinstance(job.outcome, TrainingOutcome):
-        yield job.outcome.steps
-    steps = None if work is None else work.report.get("steps")
-    if type(steps) is int:
-        yield steps
+        return job.outcome.steps
+    reported_steps = None if activity is None else activity.report.get("steps")
+    if type(reported_steps) is int:
+        return reported_steps
     assert isinstance(job.task, TrainingTask), "the handler has checked it"
-    yield job.task.steps
+    return job.task.steps

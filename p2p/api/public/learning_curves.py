@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 
 def curves_handlers(source: NodeFacade) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def curves(request: web.Request) -> web.Response:
         game = parse_game_param(request) or list_cluster_games(source.state, source.settings)[0]

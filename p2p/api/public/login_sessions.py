@@ -18,11 +18,11 @@ from p2p.transport.server.error_responses import parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 
 NOBODY = "nobody"
-PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
+PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # the principals that have each permission
 
 
 def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Callable[[int], bytes]) -> Handlers:
-    """The handlers, by route; `chance` works like `secrets.token_bytes`."""
+    """Return the handlers, by route. `chance` works like `secrets.token_bytes`."""
 
     async def login(request: web.Request) -> web.Response:
         body = await parse_request_body(request, LoginRequest)
@@ -44,7 +44,7 @@ def login_session_handlers(gate: auth_middleware.AuthDependencies, chance: Calla
     async def describe(request: web.Request) -> web.Response:
         caller = auth_middleware.identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
-        permissions = tuple(it for it, who in PERMISSIONS.items() if caller in who)
+        permissions = tuple(permission for permission, principals in PERMISSIONS.items() if caller in principals)
         response = json_response(WhoAmIResponse(principal=name, may=permissions))
         response.headers["Cache-Control"] = "no-store"
         return response

@@ -28,11 +28,12 @@ from p2p.transport.server.error_responses import RequestError, parse_request_bod
 from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
-BYTE_MAX = 10**15  # of a log
-FOLLOW_S = 2.0  # between polls of a followed log: a node accepts only about 30 calls a second from another one
-QUIET_POLLS = 7  # without a line, after which a comment shows that the stream is alive
-HOLDERS_QUERIED = 7  # more than get a copy, because the ranking changes as nodes come and go
-HOLDER_S = 2.0
+BYTE_MAX = 10**15  # the largest byte offset that a query may name
+FOLLOW_S = 2.0  # how often a followed log is polled; a node accepts only about 30 calls a second from another one
+QUIET_POLLS = 7  # after this many polls without a line, a comment shows that the stream is alive
+# More nodes are queried for a tail than store it, because their ranking changes as nodes come and go.
+HOLDERS_QUERIED = 7
+HOLDER_S = 2.0  # how long to wait for a node that may hold a tail
 NODE_LINES = 200
 NODE_LINES_MAX = 5000
 NODE_LOG_BYTES_MAX = 1 << 20
@@ -70,81 +71,91 @@ class LogsApi:
     # ---- the log of a job ----
 
     async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
-        first = parse_int_param(request, "from", 0, BYTE_MAX)
+        offset = parse_int_param(request, "from", 0, BYTE_MAX)
         if SSE_CONTENT_TYPE not in request.headers.get("Accept", ""):
-            return json_response(await self._read_job_log_page(request, first))
-        if (last := request.headers.get(LAST_ID, "")).isdecimal():
-            first = int(last)
+            return json_response(await self._read_job_log_page(request, offset))
+
+        if (last_event_id := request.headers.get(LAST_ID, "")).isdecimal():
+            offset = int(last_event_id)
         # The first page is read here, because a stream that has started cannot report a missing log
-        page = await self._read_job_log_page(request, first)
+        page = await self._read_job_log_page(request, offset)
         return await self._streams.serve_sse_response(request, partial(self._stream_job_log, request, page))
 
-    async def _read_job_log_page(self, request: web.Request, first: int) -> JobLogResponse:
-        """The lines of a job from a byte offset, from its node or else a saved tail; RequestError without either."""
+    async def _read_job_log_page(self, request: web.Request, offset: int) -> JobLogResponse:
+        """Return a job's log lines from a byte offset, read from the job's node or else from a saved tail.
+
+        Raises RequestError if neither is available.
+        """
         job = require_job(self._source, request)
         # A call to a machine that has vanished takes seconds to fail
         is_silent = self._find_job_node(job) in self._source.local.silent_nodes
-        page = await self._read_saved_page(request, job, first) if is_silent else None
+        page = await self._read_saved_page(request, job, offset) if is_silent else None
         try:
-            page = page or await self._read_live_page(request, job, first)
+            page = page or await self._read_live_page(request, job, offset)
         except RequestError:
-            if is_silent or (page := await self._read_saved_page(request, job, first)) is None:
+            if is_silent:
+                raise
+            page = await self._read_saved_page(request, job, offset)
+            if page is None:
                 raise
         return page.model_copy(update={"lines": await self._redact_secrets(page.lines)})
 
-    async def _read_live_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse:
+    async def _read_live_page(self, request: web.Request, job: Job, offset: int) -> JobLogResponse:
         source = self._source
         node = require_job_node(self._source, job)
         if self._peers.should_forward_to(request, node):
-            remote = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={first}", JobLogResponse)
-            return remote.model_copy(update={"node": node, "note": ""})
+            remote_page = await self._peers.fetch_record(node, f"/jobs/{job.id}/log?from={offset}", JobLogResponse)
+            return remote_page.model_copy(update={"node": node, "note": ""})
+
         is_over = job.status in ENDED and job.id not in source.local.jobs.running
         path = source.folder.job_logs / f"{job.id}.log"
-        page = await run_in_thread(lambda: read_log_page(path, first, is_over=is_over))
-        own = source.settings.node.node_id
+        page = await run_in_thread(lambda: read_log_page(path, offset, is_over=is_over))
+        own_node = source.settings.node.node_id
         if page is None:
             if not is_over:  # the job is just starting
-                return JobLogResponse(lines=(), next=0, ended=False, node=own)
-            raise RequestError(f"{own} no longer has the log of {job.id}", 404)
-        return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own)
+                return JobLogResponse(lines=(), next=0, ended=False, node=own_node)
+            raise RequestError(f"{own_node} no longer has the log of {job.id}", 404)
+        return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own_node)
 
-    async def _read_saved_page(self, request: web.Request, job: Job, first: int) -> JobLogResponse | None:
+    async def _read_saved_page(self, request: web.Request, job: Job, offset: int) -> JobLogResponse | None:
         if SENDER in request or not job.fence:  # the calling node looks for a tail itself
             return None
         tails = (await self._collect_tails(request, job.id)).tails
         if not tails or (job.status in ASSIGNED and tails[-1].node != job.node):  # an old attempt is not this log
             return None
+
         tail = tails[-1]
         return JobLogResponse(
-            lines=tail.lines if first < tail.end else (),
-            next=max(first, tail.end),
+            lines=tail.lines if offset < tail.end else (),
+            next=max(offset, tail.end),
             ended=job.status in ENDED,
             node=tail.node,
             note=_format_saved_tail_note(tail, job),
         )
 
     async def _stream_job_log(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
-        """Write lines as they arrive, starting with a first page; a job that moves continues with its new log."""
-        quiet = 0
+        """Write lines as they arrive, starting with a first page. A job that moves continues with its new log."""
+        quiet_polls = 0
         while True:
             if page.lines:
                 await write_with_timeout(response, f"id: {page.next}\ndata: {page.model_dump_json()}\n\n")
-                quiet = 0
+                quiet_polls = 0
             if page.ended:
                 await write_with_timeout(response, "event: end\ndata: {}\n\n")
                 return
             if not page.lines:
-                quiet += 1
-                if quiet % QUIET_POLLS == 0:
+                quiet_polls += 1
+                if quiet_polls % QUIET_POLLS == 0:
                     await write_with_timeout(response, ": heartbeat\n\n")
                 await asyncio.sleep(FOLLOW_S)
-            before = page
+
+            previous_page = page
             with suppress(RequestError, StorageError):  # its node may come back, or lose the job
-                page = await self._read_job_log_page(request, before.next)
-                if page.node != before.node:
+                page = await self._read_job_log_page(request, previous_page.next)
+                if page.node != previous_page.node:
                     page = await self._read_job_log_page(request, 0)
-            if page is before:
-                page = before.model_copy(update={"lines": ()})
+            if page is previous_page:
+                page = previous_page.model_copy(update={"lines": ()})
 
     # ---- saved tails ----
 
@@ -158,7 +169,7 @@ class LogsApi:
         return json_response(response)
 
     async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
-        """The most complete tail of each attempt that this node or another holder has."""
+        """Return the most complete tail of each attempt that this node or another holder has."""
         tails = await run_in_thread(lambda: self._store.load(job))
         unavailable = []
 
@@ -171,6 +182,8 @@ class LogsApi:
 
         holders = rank_log_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
         await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_forward_to(request, holder)))
+
+        # For each attempt, prefer the tail that was saved at its failure, and then the one that reaches furthest.
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
         by_attempt = {tail.fence: tail for tail in tails}
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
@@ -184,6 +197,7 @@ class LogsApi:
         job = state.jobs.get(request.match_info["id"])
         if job is None or not await self._has_run_attempt(sender, job, upload.fence):
             raise RequestError(f"{sender} is not known to have run this attempt", 409)
+
         async with self._saving:
             failure = None if upload.failure is None else redact_lines([upload.failure], self._secrets())[0]
             redacted = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
@@ -215,7 +229,10 @@ class LogsApi:
         return json_response(NodeLogResponse(node=node, lines=await self._redact_secrets(lines[-count:])))
 
     async def _redact_secrets(self, lines: tuple[str, ...]) -> tuple[str, ...]:
-        """Also applied to what other nodes send: they may be guests, or older, and know fewer secrets."""
+        """Clip the lines, and hide this node's secrets in them.
+
+        Lines from other nodes need this too, because guests and older nodes know fewer secrets.
+        """
         clipped = (line[:NODE_LINE_CHARS_MAX] for line in lines)
         return await run_in_thread(partial(redact_lines, clipped, tuple(self._secrets()))) if lines else ()
 

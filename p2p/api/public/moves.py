@@ -32,7 +32,7 @@ from ringrift_core.serving.move_request import (
 )
 
 DISCONNECT_POLL_S = 0.1
-OPENING_PLIES = 8  # by which games are told apart
+OPENING_PLIES = 8  # games are told apart by this many first plies
 
 
 class LoadedChampion(NamedTuple):
@@ -54,14 +54,17 @@ class ChampionProvider(Protocol):
         """Whether this is a node that is cut off from its cluster."""
 
     def get_champion_info(self, game: str) -> schemas.ServedPlayer | None:
-        """The champion of a game; None if it has none."""
+        """Return the champion of a game, or None if it has none."""
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
-        """The same with its net; StorageError if that is not available."""
+        """Return the champion of a game with its net, or None if the game has no champion.
+
+        Raises StorageError if the net is not available.
+        """
 
 
 def ai_move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
 
     async def move(task: WorkerTask, request: web.Request) -> web.Response:
         now = time.monotonic()
@@ -127,13 +130,16 @@ async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
 
 
 def game_affinity_hash(body: schemas.PositionRequest) -> int:
-    """A number that stays the same after the opening of a game, and differs between most games."""
+    """Return a number that stays the same after the opening of a game, and differs between most games."""
     plies = body.plies if body.record is None else body.record.get("plies")
     return hash(str(plies[:OPENING_PLIES])) if isinstance(plies, list) else 0
 
 
 def encode_worker_request(record: BaseModel) -> bytes:
-    """A request as the workers take it; RequestError for what JSON can hold but UTF-8 cannot, or nested too deeply."""
+    """Serialize a request for a move worker.
+
+    Raises RequestError if it has characters that UTF-8 cannot encode, or is nested too deeply.
+    """
     try:
         return record.model_dump_json().encode()
     except PydanticSerializationError:
@@ -141,7 +147,10 @@ def encode_worker_request(record: BaseModel) -> bytes:
 
 
 def unwrap_worker_response(response: WorkerHttpResponse) -> bytes:
-    """The JSON of a worker's response; RequestError if it is an error."""
+    """Return the JSON of a worker's response.
+
+    Raises RequestError if it is an error.
+    """
     if response.status != 200:
         error = json.loads(response.content)
         raise RequestError(error["message"], response.status, code=error["code"])

@@ -1,6 +1,6 @@
 """Handlers of nets: lists, single ones, the gauntlet that decided, and a net's lineage.
 
-What the replicated state has forgotten may be in files of some node: of this one, else of one that holds them.
+Facts that the replicated state has dropped are looked up in this node's files, and then on the nodes that hold them.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -28,49 +28,49 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import StorageError
 
-HOLDERS_MAX = 3  # nodes that are queried for the same thing
-GAPS_MAX = 5  # ancestors that other nodes are queried about
+HOLDERS_MAX = 3  # most nodes that are queried for one result
+GAPS_MAX = 5  # most ancestors that other nodes are queried about
 
 
 class FileHolders(Protocol):
     """Which other nodes say that they hold a file (p2p/exchange/peer_manifests.py)."""
 
     def holders(self, sha256: str) -> tuple[str, ...]:
-        """The nodes that hold a file."""
+        """Return the nodes that hold a file."""
 
     def find_by_digest_prefix(self, kind: FileKind, game: str, stem: str) -> tuple[FileRef, tuple[str, ...]] | None:
-        """A file by the first digits of its digest, and the nodes that hold it."""
+        """Return a file by the first digits of its digest, and the nodes that hold it."""
 
 
 def model_handlers(
     source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders, monotonic: Callable[[], float]
 ) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
     cache = ResultCache(monotonic)
     history = NetProvenanceLookup(source, peers, files)
 
     async def models(request: web.Request) -> web.Response:
-        wanted = parse_game_param(request)
-        found = await all_models()
-        rows = (row for row in found if wanted in {None, row.game})
+        game = parse_game_param(request)
+        all_rows = await all_models()
+        rows = (row for row in all_rows if game in {None, row.game})
         return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
 
     async def model(request: web.Request) -> web.Response:
         return json_response(await requested_model(request))
 
     async def gate(request: web.Request) -> web.Response:
-        found = await history.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
-        return json_response(GauntletReportResponse(**dict(found)))
+        report = await history.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
+        return json_response(GauntletReportResponse(**dict(report)))
 
     async def parents(request: web.Request) -> web.Response:
-        found = await history.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
-        return json_response(LineageResponse(nets=found))
+        lineage = await history.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
+        return json_response(LineageResponse(nets=lineage))
 
     async def requested_model(request: web.Request) -> ModelRow:
-        typed = request.match_info["sha256"]
-        if DIGEST_PREFIX.fullmatch(typed):
-            return resolve_model(await all_models(), typed)
-        return await find_model(source, typed)
+        net_reference = request.match_info["sha256"]
+        if DIGEST_PREFIX.fullmatch(net_reference):
+            return resolve_model(await all_models(), net_reference)
+        return await find_model(source, net_reference)
 
     async def all_models() -> tuple[ModelRow, ...]:
         # Clients resolve names in this list, so a new name or champion must be in it at once.
@@ -87,14 +87,14 @@ def model_handlers(
 
 
 def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
-    """The nets of all games; reads the disk."""
+    """Return the nets of all games. Reads the disk."""
     state = node.state
     games = tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
     return list_model_rows(state, node.registry, games)
 
 
 class NetProvenanceLookup:
-    """Why nets became champions, and what they come from; `may_query`: whether other nodes may be queried."""
+    """Looks up the gauntlet results and the ancestors of nets. Other nodes are queried only if `may_query` is set."""
 
     def __init__(self, source: NodeFacade, peers: PeerQueryForwarder, files: FileHolders) -> None:
         self._source = source
@@ -102,39 +102,49 @@ class NetProvenanceLookup:
         self._files = files
 
     async def fetch_gate_report(self, row: ModelRow, *, may_query: bool) -> GateReport:
-        """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
+        """Return the report of a net's latest gauntlet.
+
+        Raises RequestError, with the reason, if there was no gauntlet or its result cannot be fetched.
+        """
         state = self._source.state
         game = row.game
-        found = await run_in_thread(lambda: gate_report_from_state(state, game, row.sha256))
-        if found is not None:
-            return found
+        report = await run_in_thread(lambda: gate_report_from_state(state, game, row.sha256))
+        if report is not None:
+            return report
+
+        # The state no longer has the result, so read its file, here or on a node that holds it.
         net = state.learner(game).nets.get(row.sha256)
         stem = None if net is None else net.gauntlet
         if stem is None:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
             return await run_in_thread(lambda: gate_report_from_file(self._source.folder, game, stem))
-        found_file = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
-        for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
-            with suppress(RequestError):
-                return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GauntletReportResponse)
+        location = self._files.find_by_digest_prefix("gauntlet", game, stem) if may_query else None
+        if location is not None:
+            _, holders = location
+            for node in holders[:HOLDERS_MAX]:
+                with suppress(RequestError):
+                    return await self._peers.fetch_record(node, f"/models/{row.sha256}/gate", GauntletReportResponse)
+
         text = f"the gauntlet result {stem} is stored only on nodes that are not responding"
         raise RequestError(f"{text}; its summary: {row.reason or 'nothing'}", 404)
 
     async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[NetAncestor, ...]:
-        """A net and its ancestors; nodes that hold a checkpoint are queried for what is not known here."""
+        """Return a net and its ancestors. Nodes that hold a checkpoint are queried for what is not known here."""
         state = self._source.state
         registry = self._source.registry
         chain = await run_in_thread(lambda: trace_lineage(state, registry, row.game, row.sha256))
-        found = {net.sha256: net for net in chain}
+        ancestors = {net.sha256: net for net in chain}
+
+        # An ancestor has no `rules` if its checkpoint could not be read here.
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
-            if found[gap].rules is None:  # no earlier response had it
-                found.update(await self._fetch_remote_ancestors(gap))
-        return tuple(found.values())
+            if ancestors[gap].rules is None:  # no earlier response had it
+                ancestors.update(await self._fetch_remote_ancestors(gap))
+        return tuple(ancestors.values())
 
     async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, NetAncestor]:
-        """The net and its ancestors, as read from checkpoints by the first holder that responds."""
+        """Return the net and its ancestors, as read from checkpoints by the first holder that responds."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):
                 response = await self._peers.fetch_record(node, f"/models/{sha256}/lineage", LineageResponse)
@@ -143,14 +153,18 @@ class NetProvenanceLookup:
 
 
 def explain_missing_gauntlet(row: ModelRow) -> str:
-    """Why a net has no gauntlet result."""
+    """Return why a net has no gauntlet result."""
     if row.status == NetStatus.CANDIDATE:
         return "its gauntlet has not finished yet: GET /jobs?kind=gauntlet shows the progress"
-    return f"none of its gauntlets has ended with a verdict{f': {row.reason}' if row.reason else ''}"
+    reason = f": {row.reason}" if row.reason else ""
+    return f"none of its gauntlets has ended with a verdict{reason}"
 
 
 def resolve_model(rows: Sequence[ModelRow], typed: str, preferred_games: Collection[str] = ()) -> ModelRow:
-    """As `resolve_net`, with HTTP errors: 409 if ambiguous, 404 for an unknown digest, and 400 for other text."""
+    """Find a net as `resolve_net` does, but raise RequestError on failure.
+
+    The status is 409 for an ambiguous text, 404 for an unknown digest, and 400 for any other unknown text.
+    """
     try:
         return resolve_net(rows, typed, preferred_games)
     except AmbiguousNetError as error:
@@ -160,17 +174,23 @@ def resolve_model(rows: Sequence[ModelRow], typed: str, preferred_games: Collect
 
 
 async def find_model(node: NodeFacade, typed: str, game: str | None = None) -> ModelRow:
-    """The net that a text means. Bypasses the cache of `GET /models`: names and roles may just have changed."""
+    """Find a net by its digest, name, version or role.
+
+    This bypasses the cache of `GET /models`, because names and roles may just have changed.
+    """
     rows = [row for row in await run_in_thread(partial(list_models, node)) if game in {None, row.game}]
     return await run_in_thread(partial(resolve_model, rows, typed, list_cluster_games(node.state, node.settings)))
 
 
 async def find_digest_prefix(node: NodeFacade, typed: str, game: str | None = None) -> str:
-    """The digest of a net. Digits are taken as they are, because games and jobs outlive the records of their nets."""
+    """Return the digest, or the start of the digest, of the net that `typed` names.
+
+    A digest prefix is not looked up, because games and jobs outlive the records of their nets.
+    """
     return typed.lower() if DIGEST_PREFIX.fullmatch(typed) else (await find_model(node, typed, game)).sha256
 
 
 async def parse_model_param(node: NodeFacade, request: web.Request) -> str | None:
-    """The digest, or its start, of the net in the query parameter `model`."""
+    """Return the digest, or its start, of the net in the query parameter `model`."""
     typed = get_query_param(request, "model")
     return None if typed is None else await find_digest_prefix(node, typed, parse_game_param(request))

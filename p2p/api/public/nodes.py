@@ -49,18 +49,19 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
 
 ROWS_TTL_S = 1.0
-LEADER_S = 2.0  # for the leader's response; after that this node reports what it knows itself
+ROWS_TTL_PER_BUILD_TIME = 10  # rows are cached for at least this multiple of the time that they took to build
+LEADER_S = 2.0  # how long to wait for the leader before this node reports what it knows itself
 TOTALS_MARKER = b'"causes":'  # follows the rows; an older leader sends only rows, and cannot filter them
-TOTALS_BYTES_MAX = 1000
+TOTALS_BYTES_MAX = 1000  # the marker is within this many bytes of the end of a response
 ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
 FIELDS = frozenset(NodeRow.model_fields)
-NAME = "node_id"  # in every row, whatever fields are requested
+NAME = "node_id"  # the field that every row has, whatever fields are requested
 SAMPLE_S = 10.0
 USAGE_TTL_S = 1.0
 RECENT_MINUTES_MIN = 5
 RECENT_MINUTES_MAX = 60
-RECENT_SAMPLES_MAX = 10_000  # of all machines in one response
+RECENT_SAMPLES_MAX = 10_000  # most samples in one response, over all machines
 DEFAULT_HOURS = 24
 NON_VOTER_ROLES = {NodeTrustOrigin.OWN: "worker", NodeTrustOrigin.RENTED: "rented", NodeTrustOrigin.INVITED: "guest"}
 
@@ -71,13 +72,15 @@ class NodesQuery:
 
     cause: str | None = None
     cursor: str = ""  # the name of the last node of the page before
-    limit: int | None = None  # None: all
+    limit: int | None = None  # None selects all rows
     fields: frozenset[str] = FIELDS
 
 
 class NodeRowCache:
-    """The rows of all nodes. While no member changes they are kept for a second, or longer if they take long to make:
-    however many people watch a large cluster, that costs a tenth of a core.
+    """Caches the rows of all nodes.
+
+    While no member changes, the rows are kept for a second, or longer if they are slow to build. However many people
+    watch a large cluster, building rows therefore costs at most a tenth of a core.
     """
 
     def __init__(self, source: NodeFacade, monotonic: Callable[[], float]) -> None:
@@ -85,30 +88,33 @@ class NodeRowCache:
         self._monotonic = monotonic
         self._lock = asyncio.Lock()
         self._members: Mapping[str, Member] = {}
-        self._until = -math.inf
+        self._expires_at = -math.inf
         self._rows: tuple[NodeRow, ...] = ()
 
     async def get_rows(self) -> tuple[NodeRow, ...]:
-        """The rows as this node knows them."""
+        """Return the rows as this node knows them."""
         async with self._lock:
             state = self._source.state
             started = self._monotonic()
-            if state.members is not self._members or started >= self._until:
+            if state.members is not self._members or started >= self._expires_at:
                 self._rows = await run_in_thread(self._make_row_builder(state))
                 self._members = state.members
-                self._until = started + max(ROWS_TTL_S, 10 * (self._monotonic() - started))
+                build_s = self._monotonic() - started
+                self._expires_at = started + max(ROWS_TTL_S, ROWS_TTL_PER_BUILD_TIME * build_s)
             return self._rows
 
     def _make_row_builder(self, state: ClusterState) -> Callable[[], tuple[NodeRow, ...]]:
         source = self._source
-        own = source.settings.node.node_id
-        silent = source.local.silent_nodes
+        own_node = source.settings.node.node_id
+        silent_nodes = source.local.silent_nodes
         inputs = SlowdownInputs(state, source.board.known_nodes(), source.clock(), source.local.wait_conditions)
-        return lambda: add_slowdown_causes(build_node_rows(state, own, silent, OWN_VERSIONS, inputs.seen), inputs)
+        return lambda: add_slowdown_causes(
+            build_node_rows(state, own_node, silent_nodes, OWN_VERSIONS, inputs.seen), inputs
+        )
 
 
 def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: NodeRowCache) -> Handlers:
-    """The handler, by route."""
+    """Return the handler, by route."""
 
     async def nodes(request: web.Request) -> web.Response:
         query = parse_nodes_query(request)
@@ -118,11 +124,13 @@ def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: Nod
                 content = await peers.fetch_bytes(leader.node, request.raw_path, LEADER_S)
                 if TOTALS_MARKER in content[-TOTALS_BYTES_MAX:]:
                     return raw_json_response(content)
+
         rows = await table.get_rows()
         caller = request.get(SENDER, source.settings.node.node_id)
 
         def encode() -> str:
-            return encode_nodes_response(build_nodes_page(mark_caller_row(rows, caller), query), query.fields)
+            page = build_nodes_page(mark_caller_row(rows, caller), query)
+            return encode_nodes_response(page, query.fields)
 
         return raw_json_response(await run_in_thread(encode))
 
@@ -130,7 +138,10 @@ def node_list_handlers(source: NodeFacade, peers: PeerQueryForwarder, table: Nod
 
 
 def require_member(source: NodeFacade, request: web.Request) -> str:
-    """The node that the path names; RequestError if it is not a member."""
+    """Return the node that the path names.
+
+    Raises RequestError if it is not a member.
+    """
     node = request.match_info["node"]
     if node not in source.state.members:
         raise RequestError(f"unknown node {node}; `ringrift-p2p nodes` lists the members", 404)
@@ -138,41 +149,51 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
 
 
 def mark_caller_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
-    """The rows with `self` set for the calling node, which passes them on."""
+    """Return the rows with `self` set for the calling node, which passes them on."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
 
 def encode_nodes_response(response: NodesResponse, fields: frozenset[str]) -> str:
-    """The response as JSON, with these fields of the rows."""
+    """Serialize the response as JSON, with only `fields` in each row."""
     if fields == FIELDS:
         return response.model_dump_json()
-    others = dict.fromkeys(NodesResponse.model_fields.keys() - {"nodes"}, True)
-    return response.model_dump_json(include={**others, "nodes": {"__all__": set(fields)}})
+    other_fields = dict.fromkeys(NodesResponse.model_fields.keys() - {"nodes"}, True)
+    return response.model_dump_json(include={**other_fields, "nodes": {"__all__": set(fields)}})
 
 
 def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesResponse:
-    """A page of the rows, with figures over all of them. Pages are in the order of names, so that none is left out."""
-    matching = [row for row in rows if query.cause is None or any(query.cause in {ANY, it.kind} for it in row.causes)]
+    """Select a page of the rows, and add totals over all rows.
+
+    Pages are ordered by node name, so that paging leaves no node out.
+    """
+    matching = list(rows)
+    if query.cause is not None:
+        matching = [row for row in rows if any(query.cause in {ANY, cause.kind} for cause in row.causes)]
+
     page = matching
     next_cursor = None
     if query.limit is not None:
-        later = sorted((row for row in matching if row.node_id > query.cursor), key=lambda row: row.node_id)
-        page = later[: query.limit]
-        next_cursor = page[-1].node_id if len(later) > query.limit else None
-    expected = [row.expected_per_h for row in rows]
+        later_rows = sorted((row for row in matching if row.node_id > query.cursor), key=lambda row: row.node_id)
+        page = later_rows[: query.limit]
+        next_cursor = page[-1].node_id if len(later_rows) > query.limit else None
+
+    expected_rates = [row.expected_per_h for row in rows]
     rates = [row.games_per_h for row in rows if row.games_per_h is not None]
     return NodesResponse(
         nodes=tuple(page),
         next=next_cursor,
         total=len(matching),
-        causes=Counter(kind for row in rows for kind in {it.kind for it in row.causes}),
-        expected_per_h=None if None in expected else sum(it for it in expected if it is not None),
+        causes=Counter(kind for row in rows for kind in {cause.kind for cause in row.causes}),
+        expected_per_h=None if None in expected_rates else sum(rate for rate in expected_rates if rate is not None),
         games_per_h=sum(rates) if rates else None,
     )
 
 
 def parse_nodes_query(request: web.Request) -> NodesQuery:
-    """The rows and fields that a query selects; RequestError if it is invalid."""
+    """Return the rows and fields that a query selects.
+
+    Raises RequestError if it is invalid.
+    """
     cursor = get_query_param(request, "cursor") or ""
     names = request.query.get("fields")
     fields = FIELDS
@@ -180,6 +201,7 @@ def parse_nodes_query(request: web.Request) -> NodesQuery:
         fields = frozenset(map(str.strip, names.lower().split(","))) | {NAME}
     if unknown := sorted(fields - FIELDS):
         raise RequestError(f"unknown field {unknown[0][:40]!r}; choose from {', '.join(sorted(FIELDS))}")
+
     limit = parse_int_param(request, "limit", 1) if get_query_param(request, "limit") else None
     if cursor and limit is None:
         raise RequestError("cursor requires limit; use the same limit as for the previous page")
@@ -195,7 +217,10 @@ class ResourceUsageApi:
         peers: PeerQueryForwarder,
         read_samples: Callable[[float], Awaitable[Sequence[ResourceSample]]],
     ) -> None:
-        """`read_samples` returns this node's stored samples since a time."""
+        """Begin with an empty history.
+
+        `read_samples` returns this node's stored samples since a time.
+        """
         self._source = source
         self._local = source.local
         self._peers = peers
@@ -219,7 +244,7 @@ class ResourceUsageApi:
         self._history.record(local.clock(), samples, local.state.members)
 
     def _collect_current_samples(self) -> dict[str, bytes]:
-        """The samples of this node, and of those whose heartbeat it has received within a lease period."""
+        """Return the samples of this node, and of those whose heartbeat it has received within a lease period."""
         local = self._local
         oldest = time.monotonic() - local.settings.jobs.lease_seconds
         reports = {node: beat.report for node, beat in local.membership.sightings.latest.items() if beat.at >= oldest}
@@ -246,6 +271,8 @@ class ResourceUsageApi:
         if leader is not None:
             with suppress(RequestError):
                 return await self._peers.fetch_bytes(leader, "/usage", LEADER_S)
+
+            # An older leader lacks /usage, but its list of nodes has the current figures.
             with suppress(RequestError):
                 rows = (await self._peers.fetch_record(leader, "/nodes", NodesResponse, LEADER_S)).nodes
                 samples |= {
@@ -254,6 +281,7 @@ class ResourceUsageApi:
                     if row.alive and row.resources is not None
                 }
                 note = f"The leader {leader} did not provide a history; it may be running an older version."
+
         build = partial(build_cluster_usage, self._local.state, samples, self._history, note)
         return await run_in_thread(lambda: build().model_dump_json())
 
@@ -263,12 +291,15 @@ class ResourceUsageApi:
         hours = parse_int_param(request, "hours", 1, SAMPLES_S // HOUR_S, DEFAULT_HOURS)
         path = f"/nodes/{node}/usage?hours={hours}"
         since = local.clock() - hours * HOUR_S
+
         if node == local.name:
-            stored = await self._read_samples(since)
+            samples = await self._read_samples(since)
             totals = local.report.resources
             return await build_response_in_thread(
-                lambda: NodeUsageResponse(**dict(downsample(pack_stored_samples(stored, totals) if totals else ())))
+                lambda: NodeUsageResponse(**dict(downsample(pack_stored_samples(samples, totals) if totals else ())))
             )
+
+        # Ask the node itself. Failing that, use the leader's record of its heartbeats.
         if self._peers.should_forward_to(request, node) and node not in local.silent_nodes:
             with suppress(RequestError):
                 return json_response(await self._peers.fetch_record(node, path, NodeUsageResponse))
@@ -282,9 +313,10 @@ class ResourceUsageApi:
 def build_cluster_usage(
     state: ClusterState, samples: Mapping[str, bytes], history: UsageHistory, note: str = ""
 ) -> ClusterUsageResponse:
-    """A row for each member; the larger the cluster, the fewer recent minutes each row has."""
+    """Return a row for each member. The larger the cluster, the fewer recent minutes each row has."""
     jobs = state.jobs.assigned_by_node()
-    minutes = min(RECENT_MINUTES_MAX, max(RECENT_MINUTES_MIN, RECENT_SAMPLES_MAX // max(1, len(state.members))))
+    samples_per_member = RECENT_SAMPLES_MAX // max(1, len(state.members))
+    minutes = min(RECENT_MINUTES_MAX, max(RECENT_MINUTES_MIN, samples_per_member))
     nodes = {
         node: NodeUsageRow(
             role=_member_role_label(state, member),
@@ -294,12 +326,14 @@ def build_cluster_usage(
         )
         for node, member in state.members.items()
     }
+
     mean = downsample(history.timeline(CLUSTER, 0.0))
     lengths = (len(values) for row in nodes.values() for values in row.recent.values())
     return ClusterUsageResponse(nodes=nodes, recent_minutes=max([RECENT_MINUTES_MIN, *lengths]), mean=mean, note=note)
 
 
 def _member_role_label(state: ClusterState, member: Member) -> str:
-    if (lease := state.roles.get(LEADER)) is not None and lease.node == member.node:
+    lease = state.roles.get(LEADER)
+    if lease is not None and lease.node == member.node:
         return "leader"
     return "voter" if member.node in state.voters else NON_VOTER_ROLES[member.origin]

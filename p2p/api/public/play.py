@@ -41,12 +41,14 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 COURSE = LessonsResponse(
-    lessons=tuple(LessonRow(id=it.id, title=it.title, rule=it.rule, letters=it.letters) for it in LESSONS),
+    lessons=tuple(
+        LessonRow(id=lesson.id, title=lesson.title, rule=lesson.rule, letters=lesson.letters) for lesson in LESSONS
+    ),
     game=GAME,
     opponent=FIRST_OPPONENT,
 )
 PERSON = "person"
-PLAYERS_MAX = 50  # nets in the list of players
+PLAYERS_MAX = 50  # most nets in the list of players
 SEARCHING = "heuristic"  # the built-in player that can search; for the others `sims` has no meaning
 
 
@@ -76,7 +78,10 @@ class LessonsReviewsApi:
         return raw_json_response(json_or_raise(response))
 
     async def _get_review_or_puzzles(self, kind: str, request: web.Request) -> web.Response:
-        """Only the first request for a game fetches it, perhaps from another node."""
+        """Respond with the review or the puzzles of a finished game.
+
+        Only the first request for a game fetches its recording, which may be on another node.
+        """
         await parse_request_body(request, EmptyBody)
         game = request.match_info["id"]
         response = await self._play.request("study", kind=kind, game=game)
@@ -126,7 +131,7 @@ class HumanPlayApi:
         return raw_json_response(json_or_raise(response))
 
     async def _choose_hint_player(self, key: ConfigKey) -> str:
-        """The champion's file, unless it is missing or the expert is stronger."""
+        """Return the player that gives hints: the champion's file, or the expert if that is missing or weaker."""
         learner = self._node.state.learner(str(key))
         if learner.champion is None or build_player_rating(learner, learner.champion).weaker_than_bundled:
             return EXPERT
@@ -134,7 +139,7 @@ class HumanPlayApi:
         return str(path) if await asyncio.to_thread(path.exists) else EXPERT
 
     async def _fetch_recorded_prefix(self, start: RecordedPositionRef, key: ConfigKey) -> list[str]:
-        """The plies of a recorded game before the position from which to play."""
+        """Return the plies of a recorded game before the position from which to play."""
         recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(start.id))
         if recording["game"] != str(key):
             raise RequestError(f"{start.id} is a game of {recording['game']}, not of {key}")
@@ -143,12 +148,12 @@ class HumanPlayApi:
         return [ply["text"] for ply in recording["plies"][: start.ply]]
 
     async def _resolve_seat_player(self, seat: SeatPlayerSpec, key: ConfigKey) -> dict[str, object]:
-        """A player as the child process takes it."""
+        """Resolve the player of a seat to the description that the child process takes."""
         if seat.who == PERSON:
             return {"who": PERSON, "row": SeatInfo(name=PERSON).model_dump()}
         if seat.who in BUILT_IN_PLAYERS:
-            known = BUILT_IN_PLAYERS[seat.who]
-            info = SeatInfo(name=known.label, sha256=known.sha256)
+            player = BUILT_IN_PLAYERS[seat.who]
+            info = SeatInfo(name=player.label, sha256=player.sha256)
             if seat.who == SEARCHING and (seat.sims or seat.seconds):
                 search = {"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
                 info = info.model_copy(update=search)
@@ -156,11 +161,14 @@ class HumanPlayApi:
         if seat.who.startswith(LEVEL_PREFIX):
             name = _level_display_name(find_level(key, seat.who.removeprefix(LEVEL_PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
+
+        # All other players are nets: either bundled ones, or the cluster's own.
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         learner = self._node.state.learner(str(key))
         if bundled := bundled_net_name(list_known_nets(learner), seat.who):
             info = SeatInfo(name=bundled, sims=sims, seconds=seat.seconds, search=NEWEST_SEARCH)
             return {"who": bundled, "row": info.model_dump()}
+
         if seat.who == CHAMPION and learner.champion is None:
             raise RequestError(f"{key} has no champion yet; play against {EXPERT} for now", 409)
         net = resolve_model(await self._list_nets(key), seat.who)
@@ -189,6 +197,7 @@ class HumanPlayApi:
         game = parse_game_param(request)
         if game is None:
             raise RequestError("choose a game, for example ?game=hex8_2p")
+
         nets = sorted(await self._list_nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         learner = self._node.state.learner(game)
         rows = [
@@ -200,12 +209,13 @@ class HumanPlayApi:
             )
             for net in nets[:PLAYERS_MAX]
         ]
+
         rows.append(OpponentRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
         rows += [
             OpponentRow(
-                who=who, name=known.label, version=None, elo=RATED_PLAYERS[game][who].elo, searches=who == SEARCHING
+                who=who, name=player.label, version=None, elo=RATED_PLAYERS[game][who].elo, searches=who == SEARCHING
             )
-            for who, known in reversed(BUILT_IN_PLAYERS.items())
+            for who, player in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [
             OpponentRow(
@@ -220,9 +230,9 @@ class HumanPlayApi:
         return json_response(PlayersResponse(players=tuple(rows), games=tuple(map(str, CONFIG_KEYS))))
 
     async def _get_game_state(self, request: web.Request) -> web.Response:
-        table = request.match_info["id"]
-        first = parse_from_ply_param(request)
-        response = await self._play.request("state", table=table, first=first)
+        session_id = request.match_info["id"]
+        first_ply = parse_from_ply_param(request)
+        response = await self._play.request("state", table=session_id, first=first_ply)
         return raw_json_response(json_or_raise(response))
 
     async def _play_ply(self, request: web.Request) -> web.Response:
@@ -233,10 +243,12 @@ class HumanPlayApi:
     async def _run_game_action(self, request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
         action = request.path.rpartition("/")[2]
-        return raw_json_response(json_or_raise(await self._play.request(action, table=request.match_info["id"])))
+        response = await self._play.request(action, table=request.match_info["id"])
+        return raw_json_response(json_or_raise(response))
 
     async def _close_play_session(self, request: web.Request) -> web.Response:
-        return raw_json_response(json_or_raise(await self._play.request("end", table=request.match_info["id"])))
+        response = await self._play.request("end", table=request.match_info["id"])
+        return raw_json_response(json_or_raise(response))
 
 
 def _level_display_name(level: DifficultyLevel) -> str:

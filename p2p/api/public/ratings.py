@@ -14,15 +14,19 @@ from p2p.transport.server.json_io import Handlers
 
 
 def rating_handlers(source: NodeFacade, monotonic: Callable[[], float]) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
     cache = ResultCache(monotonic)
 
     async def elo(request: web.Request) -> web.Response:
         state = source.state
-        wanted = parse_game_param(request)
-        trained = list_cluster_games(state, source.settings)
-        games = (wanted,) if wanted is not None else tuple(dict.fromkeys((*trained, *state.learners)))
-        found = await cache.get_or_compute(f"elo {wanted}", lambda: {it: list_elo_rows(state, it) for it in games})
-        return await build_response_in_thread(lambda: EloResponse(games=found))
+        requested_game = parse_game_param(request)
+        cluster_games = list_cluster_games(state, source.settings)
+        games = (
+            (requested_game,) if requested_game is not None else tuple(dict.fromkeys((*cluster_games, *state.learners)))
+        )
+        rows_by_game = await cache.get_or_compute(
+            f"elo {requested_game}", lambda: {game: list_elo_rows(state, game) for game in games}
+        )
+        return await build_response_in_thread(lambda: EloResponse(games=rows_by_game))
 
     return {"GET /elo": elo}
