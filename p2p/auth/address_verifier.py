@@ -21,23 +21,23 @@ from managers.state.ports import StateSource
 from managers.state.records.members import Member
 from ringrift_core.backoff import backoff_s
 
-TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses
-PAUSE_S = 1.0  # before an address is tried again; doubles with each failure
+TRIES_MAX = 8  # failed tries in a row that a member is allowed: one for each address that it can name
+PAUSE_S = 1.0  # the pause before an address is tried again; doubles with each failure
 PAUSE_MAX_S = 120.0
-PEER_PAUSE_S = 2.0  # before an address in the list of peers is tried again
-PAUSE_PER_MEMBER_S = 2.0  # that each member of a large cluster adds to the longest pause
-SMALL_CLUSTER = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
-JITTER_PER_MEMBER_S = 0.02  # that each member adds to the window of those first tries
-ADDRESSES_MAX = 10_000  # that are remembered
+PEER_PAUSE_S = 2.0  # the longest pause for an address in the list of peers
+PAUSE_PER_MEMBER_S = 2.0  # each member of the cluster adds this to the longest pause
+SMALL_CLUSTER = 50  # with more members than this, nodes spread out their first tries of a new guest's address
+JITTER_PER_MEMBER_S = 0.02  # each member adds this to the time over which the first tries are spread
+ADDRESSES_MAX = 10_000  # most addresses that are remembered
 
 Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an address now
 
 
 @dataclass(slots=True)
 class _AddressProofState:
-    session: int = 0  # of the member when it was proven last
-    tried_session: int = 0  # its session when it was tried last
-    failures: int = 0  # since the last proof
+    session: int = 0  # the member's session at the latest proof; 0 if there was none
+    tried_session: int = 0  # the member's session at the latest try
+    failures: int = 0  # failed tries since the latest proof
     retry_at: float = 0.0
     proof_task: asyncio.Task[bool] | None = None
 
@@ -46,12 +46,12 @@ class _AddressProofState:
 class _RetryBudget:
     """How many failures of a member are still allowed in a row."""
 
-    left: float
-    at: float
+    left: float  # tries that remain
+    at: float  # when `left` was last refilled
 
 
 class AddressVerifier:
-    """The addresses that this node has tried."""
+    """Requests proofs of members' addresses, and remembers their results."""
 
     def __init__(
         self,
@@ -70,13 +70,14 @@ class AddressVerifier:
         self._tries: OrderedDict[str, _RetryBudget] = OrderedDict()
 
     async def verify_address(self, node: str, address: str) -> bool:
-        """Whether a node may be called at an address; requests a proof if that is not known yet.
+        """Return whether a node may be called at an address, and request a proof first if necessary.
 
-        A node without a key in the state may be called: it is a contact from a user or another node's response.
+        A node without a key in the state may always be called: its address came from a user or from another node.
         """
         member = self._source.state.members.get(node)
         if member is None or not member.public_key:
             return True
+
         entry = self._get_address_state(member, address)
         if entry.session == member.session:
             return True
@@ -84,7 +85,7 @@ class AddressVerifier:
             if not self._can_try_address(member, address, entry):
                 return False
             entry.proof_task = asyncio.create_task(self._request_proof(member, address, entry))
-        return await asyncio.shield(entry.proof_task)  # which continues if this call has no time left
+        return await asyncio.shield(entry.proof_task)  # the proof continues even if this caller times out
 
     async def _request_proof(self, member: Member, address: str, entry: _AddressProofState) -> bool:
         entry.tried_session = member.session
@@ -95,6 +96,7 @@ class AddressVerifier:
             is_verified = await self._prove(member, address)
         finally:
             entry.proof_task = None
+
         if is_verified:
             self._get_retry_budget(member.node).left += cost
             entry.session = member.session
@@ -108,9 +110,10 @@ class AddressVerifier:
     def _get_address_state(self, member: Member, address: str) -> _AddressProofState:
         key = member.node, member.public_key, address
         if key not in self._addresses:
-            count = len(self._source.state.members)
-            jitter_s = JITTER_PER_MEMBER_S * count if member.is_guest and count > SMALL_CLUSTER else 0.0
+            member_count = len(self._source.state.members)
+            jitter_s = JITTER_PER_MEMBER_S * member_count if member.is_guest and member_count > SMALL_CLUSTER else 0.0
             self._addresses[key] = _AddressProofState(retry_at=self._monotonic() + jitter_s * self._rng.random())
+
         self._addresses.move_to_end(key)
         while len(self._addresses) > ADDRESSES_MAX:
             self._addresses.popitem(last=False)
@@ -119,22 +122,22 @@ class AddressVerifier:
     def _can_try_address(self, member: Member, address: str, entry: _AddressProofState) -> bool:
         if entry.session and entry.failures < TRIES_MAX:
             return True
-        is_new = entry.tried_session != member.session and entry.failures > 0
+        has_new_session = entry.tried_session != member.session and entry.failures > 0
         has_budget = self._is_configured_peer(member, address) or self._get_retry_budget(member.node).left >= 1
-        return (is_new or self._monotonic() >= entry.retry_at) and has_budget
+        return (has_new_session or self._monotonic() >= entry.retry_at) and has_budget
 
     def _is_configured_peer(self, member: Member, address: str) -> bool:
         return address in self._peers and not member.is_guest
 
     def _get_retry_budget(self, node: str) -> _RetryBudget:
-        """The budget of a node; it regains one try per longest pause."""
+        """Refill a node's retry budget and return it. The budget regains one try per longest pause."""
         now = self._monotonic()
-        tries = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
-        tries.left = min(TRIES_MAX, tries.left + (now - tries.at) / self._backoff_max_s())
-        tries.at = now
+        budget = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
+        budget.left = min(TRIES_MAX, budget.left + (now - budget.at) / self._backoff_max_s())
+        budget.at = now
         while len(self._tries) > ADDRESSES_MAX:
             self._tries.popitem(last=False)
-        return tries
+        return budget
 
     def _backoff_max_s(self) -> float:
         return PAUSE_MAX_S + PAUSE_PER_MEMBER_S * len(self._source.state.members)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from p2p.auth.node_key import decode_base64url, encode_base64url
 from p2p.auth.token_credentials import AccessGrant
 
-SESSIONS_MAX = 64  # of each principal, so that observers cannot push out the sessions of admins
+SESSIONS_MAX = 64  # the limit is per principal, so that observers cannot push out the sessions of admins
 TTL_S = 12 * 3600.0
 NAME_BYTES = 32
 COOKIE = "ringrift_session"
@@ -32,17 +32,22 @@ class BrowserSessions:
         self._sessions: OrderedDict[bytes, _Session] = OrderedDict()  # the oldest first
 
     def create(self, grant: AccessGrant, session_id: bytes, now: float) -> str:
-        """Open a session from 32 random bytes and return the cookie's value; beyond the limit, the oldest one ends."""
+        """Open a session from 32 random bytes, and return the value of its cookie.
+
+        If the principal has too many sessions, its oldest one ends.
+        """
         if len(session_id) != NAME_BYTES:
             raise ValueError(f"a session needs {NAME_BYTES} random bytes, not {len(session_id)}")
-        same = [key for key, session in self._sessions.items() if session.grant.principal is grant.principal]
-        if len(same) >= self._sessions_max:
-            del self._sessions[same[0]]
+        principal_sessions = [
+            key for key, session in self._sessions.items() if session.grant.principal is grant.principal
+        ]
+        if len(principal_sessions) >= self._sessions_max:
+            del self._sessions[principal_sessions[0]]
         self._sessions[_hash_session_id(session_id)] = _Session(grant, now + self._ttl_s)
         return encode_base64url(session_id)
 
     def authenticate(self, name: str, now: float) -> AccessGrant | None:
-        """What the token of a session allows, by its cookie's value; None if it has ended or never existed."""
+        """Return what the session with the cookie value `name` allows, or None if it has ended or never existed."""
         key = _cookie_to_session_hash(name)
         session = None if key is None else self._sessions.get(key)
         if session is None or key is None:
@@ -53,7 +58,7 @@ class BrowserSessions:
         return session.grant
 
     def revoke(self, name: str) -> bool:
-        """End a session; False if there is none."""
+        """End a session. Returns False if there is none."""
         key = _cookie_to_session_hash(name)
         return key is not None and self._sessions.pop(key, None) is not None
 
@@ -62,7 +67,7 @@ class BrowserSessions:
 
 
 def cookie_name(port: int) -> str:
-    """The name of the cookie for the node on a port; browsers share cookies between the ports of a host."""
+    """Return the name of the cookie for the node on a port. Browsers share cookies between the ports of a host."""
     return f"{COOKIE}_{port}"
 
 

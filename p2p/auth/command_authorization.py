@@ -23,9 +23,11 @@ from p2p.auth.refusal import Refusal
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.settings_patch import SettingsPatch, validate_patch
 
-ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
-CLOCK_SKEW_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
-SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
+ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # the roles that any trusted node may take
+# A command's time may differ from the voter's clock by at most this, because the state's time never goes backward.
+CLOCK_SKEW_MAX_S = 60.0
+# The highest plausible rate of an audited guest: several times what eight GPUs make with the smallest net.
+SAMPLES_PER_S_MAX = 500_000
 COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
 RightCheck = Callable[[Any, str, ClusterState], bool]
@@ -38,17 +40,20 @@ def _is_about_sender(payload: commands.YieldRole | commands.RevokeAdminToken, no
 
 
 def _is_about_trusted_sender(payload: commands.ReportTrustedAddress, node: str, state: ClusterState) -> bool:
-    """A guest's private address belongs to another network, even if it lies in the trusted range."""
+    """Allow only trusted nodes to report their own address.
+
+    A guest's private address belongs to another network, even if it lies in the trusted range.
+    """
     return payload.node == node and not state.is_guest(node)
 
 
 def _is_trusted_sender(_: commands.SetBaseline, node: str, state: ClusterState) -> bool:
-    """A baseline changes advice and alerts only, never the champion."""
+    """Allow any trusted node to set a baseline, which changes advice and alerts but never the champion."""
     return not state.is_guest(node)
 
 
 def _can_withdraw(payload: commands.SetWithdrawal, node: str, state: ClusterState) -> bool:
-    """Any own node may be the one that verifies a guest's games."""
+    """Allow any trusted node to withdraw a guest's games, because any of them may be the one that verifies them."""
     return not state.is_guest(node) and state.is_guest(payload.node)
 
 
@@ -59,21 +64,28 @@ def _can_report_data_count(payload: commands.ReportSelfplayCount, node: str, sta
 def _check_guest_game_count(
     payload: commands.ReportSelfplayCount, state: ClusterState, now: float, *, may_count: bool
 ) -> Refusal | None:
-    """Counts never shrink and size the replay window, so one absurd count would last for good."""
+    """Return a refusal if a guest may not count its own games, or reports implausibly many.
+
+    Counts never shrink and they size the replay window, so one absurd count would last for good.
+    """
     member = state.members.get(payload.node)
     if not may_count or member is None:
         return _forbidden_refusal(f"{payload.node} is not allowed to count its own games")
-    known = state.learner(payload.game).data.get(payload.node, SelfplayCount())
+
+    previous_count = state.learner(payload.game).data.get(payload.node, SelfplayCount())
     count = payload.count
-    elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
-    growth = max(count.rows - known.rows, count.games - known.games)
+    elapsed_s = max(0.0, count.newest_at - (previous_count.newest_at or member.joined_at)) + COUNT_SLACK_S
+    growth = max(count.rows - previous_count.rows, count.games - previous_count.games)
     if count.newest_at > now + 2 * CLOCK_SKEW_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
         return Refusal(OUT_OF_BOUNDS, 403, f"{payload.node} reports more games than a machine can have played by now")
     return None
 
 
 def _can_take_role(payload: commands.TakeRole, node: str, state: ClusterState) -> bool:
-    """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
+    """Allow a trusted node to take one of ROLES for itself, without a term.
+
+    A guest gets no say in what is spent or stored. A term would override the lease of another node.
+    """
     return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
 
 
@@ -91,7 +103,10 @@ def _can_remove_node(payload: commands.RemoveMember, node: str, state: ClusterSt
 
 
 def _is_own_join(payload: commands.Join, node: str, state: ClusterState) -> bool:
-    """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
+    """Allow a node to join as itself, with its true origin.
+
+    The origin matters because a guest that is removed before its `join` is applied gets the origin that it claims.
+    """
     origin = NodeTrustOrigin.INVITED if state.is_guest(node) else NodeTrustOrigin.OWN
     return payload.node == node and payload.origin is origin
 
@@ -106,7 +121,7 @@ def _is_job_assignee(payload: _JobCommand, node: str, state: ClusterState) -> bo
 
 
 def _is_own_restart_settings(payload: commands.ChangeSettings, node: str, state: ClusterState) -> bool:
-    """Seeds and admin requests are written by the leader."""
+    """Allow a trusted node to write the settings with which it restarts. The leader writes all other changes."""
     is_restart = payload.source is SettingsChangeSource.RESTART and payload.by == node
     return is_restart and state.settings is not None and not state.is_guest(node)
 
@@ -122,7 +137,10 @@ def _check_settings_change(payload: commands.ChangeSettings, settings: ClusterSe
 
 
 def _can_fail_job(payload: commands.Fail, node: str, state: ClusterState) -> bool:
-    """Only the node of a training run can tell that a helper is late or sends bad changes."""
+    """Allow a job's node to fail it, and the node of a training run to fail the run's helpers.
+
+    Only the node of the run can tell that a helper is late or sends bad changes.
+    """
     job = state.jobs.active.get(payload.job)
     run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, TrainingHelperTask) else None
     return _is_job_assignee(payload, node, state) or (run is not None and run.node == node)
@@ -154,24 +172,28 @@ RIGHTS: Mapping[type, RightCheck] = {
 def authorize_command(
     command: CommandEnvelope, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
 ) -> Refusal | None:
-    """Why a node may not add a command to the log; None if it may.
+    """Return why a node may not add a command to the log, or None if it may.
 
-    `clock` is the time that the voter would give its own commands, `wall` the time of its machine; unix seconds.
-    `may_count`: the node is an audited guest.
+    `clock` is the time that the voter would give its own commands, and `wall` is the time of its machine, both in unix
+    seconds. `may_count` says that the node is an audited guest.
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):
         return _forbidden_refusal(f"{node} may not act as {command.client[:100]}")
-    known = state.answered.get(command.client)
-    if known is not None and command.sequence <= known.sequence:
+    last_answered = state.answered.get(command.client)
+    if last_answered is not None and command.sequence <= last_answered.sequence:
         return None  # a repeated command changes nothing; the node only lacks the result
+
+    # The node must have the right to send this command.
     if command.epoch is not None:
         return _forbidden_refusal(f"the command {kind} specifies an epoch, which only the leader may do")
-    right = RIGHTS.get(type(command.body))
-    if right is None:
+    has_right = RIGHTS.get(type(command.body))
+    if has_right is None:
         return _forbidden_refusal(f"{node} is not allowed to send the command {kind}")
-    if not right(command.body, node, state):
+    if not has_right(command.body, node, state):
         return _forbidden_refusal(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
+
+    # The command's values must be plausible.
     if excess := describe_out_of_bounds(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     refusal = None
@@ -181,6 +203,7 @@ def authorize_command(
         refusal = _check_settings_change(command.body, state.settings or ClusterSettings())
     if refusal is not None:
         return refusal
+
     skew_s = command.at - clock
     if abs(skew_s) > CLOCK_SKEW_MAX_S:
         text = f"the clock on {node} is off by {skew_s:+.0f} s; correct that clock or the voters' clocks"

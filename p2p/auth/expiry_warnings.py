@@ -19,18 +19,18 @@ RENEW = "renew it and replace its file; the new one is loaded without a restart"
 class CertificateValidity:
     """When one certificate of a chain is valid, in unix seconds."""
 
-    name: str  # for people
+    name: str  # how messages name the certificate
     not_before: float
     not_after: float
 
 
 def format_utc_time(at: float) -> str:
-    """A time as people read it."""
+    """Format unix seconds as a date and a time in UTC."""
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def check_certificate_expiry(chain: Sequence[CertificateValidity], now: float, node: str = "") -> Iterator[Condition]:
-    """A condition for each certificate that is not valid now, or expires within NOTICE_S."""
+    """Yield a condition for each certificate that is not valid now, or expires within NOTICE_S."""
     for certificate in chain:
         kind = ConditionType.CERTIFICATE_INVALID
         severity = Severity.CRITICAL
@@ -61,11 +61,15 @@ def check_certificate_expiry(chain: Sequence[CertificateValidity], now: float, n
 
 
 def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
-    """At most one condition for view tokens and one for unused join tokens.
+    """Yield at most one condition for view tokens that expire soon, and one for unused join tokens.
 
     Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
     """
-    invitations = {name: it for name, it in state.invitations.items() if it.origin is not NodeTrustOrigin.RENTED}
+    invitations = {
+        name: invitation
+        for name, invitation in state.invitations.items()
+        if invitation.origin is not NodeTrustOrigin.RENTED
+    }
     for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
         expiring = [
             (not _is_long_lived_view_token(token), token.expires_at, name)
@@ -73,13 +77,14 @@ def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
             if token.created_at < token.expires_at - NOTICE_S <= now < token.expires_at
         ]
         if expiring:
+            # Name a long-lived view token if there is one, and among equals the one that expires first.
             is_minor, expires_at, name = min(expiring)
-            more = f", and {len(expiring) - 1} more within {NOTICE_S // DAY_S} days" if len(expiring) > 1 else ""
+            others_text = f", and {len(expiring) - 1} more within {NOTICE_S // DAY_S} days" if len(expiring) > 1 else ""
             yield Condition(
                 type=ConditionType.TOKEN_EXPIRING,
                 reason="ExpiresSoon",
                 severity=Severity.INFO if is_minor else Severity.WARNING,
-                message=f"the {kind} {name} expires on {format_utc_time(expires_at)}{more}",
+                message=f"the {kind} {name} expires on {format_utc_time(expires_at)}{others_text}",
                 remedy=(
                     f"if it is still needed, replace it (ringrift-p2p tokens create{option}); then run: "
                     f"ringrift-p2p tokens revoke {name}"

@@ -6,7 +6,7 @@ the server, and its own streams at relays.
 
 from enum import StrEnum
 
-# under /cluster/; a route that is not listed cannot use up what these need
+# The routes under /cluster/ that use the control lane. No other route can use up the capacity that these need.
 CONTROL_ROUTES = frozenset({
     "digests", "event", "gossip", "heartbeat", "pause", "propose", "reach", "relay", "rental", "standing", "traffic",
     "voters", "watch", "who",
@@ -22,7 +22,10 @@ class Lane(StrEnum):
 
 
 def classify_request_lane(target: str) -> Lane:
-    """The lane of a received request, by its path and query. Both are signed, so a replay gets the same lane."""
+    """Return the lane of a received request, by its path and query.
+
+    Both are signed, so a replay gets the same lane.
+    """
     path, _, query = target.partition("?")
     route = path.removeprefix("/cluster/").partition("/")[0]
     return Lane.CONTROL if route in CONTROL_ROUTES and query != FILE_QUERY else Lane.FILE

@@ -16,7 +16,7 @@ class MemberKeys:
         self._own = own
 
     def known(self, node_id: str) -> MemberIdentity | None:
-        """A member or an invited guest with a key; None for anybody else."""
+        """Return the key and role of a member or an invited guest, or None if the node is neither or has no key."""
         state = self._state()
         member = state.find_node(node_id)
         if member is None or node_id == self._own or not member.public_key:
@@ -26,5 +26,5 @@ class MemberKeys:
 
 
 def is_acting_voter(state: ClusterState, node: str) -> bool:
-    """Whether a node is a voter; in a cluster without a list of voters, the leader is the only one."""
+    """Return whether a node is a voter. In a cluster without a list of voters, the leader is the only one."""
     return node in state.acting_voters

@@ -37,11 +37,11 @@ class NodeKey:
         self.public = self._private.public_key().public_bytes_raw()
 
     def sign(self, content: bytes) -> bytes:
-        """The 64 bytes of a signature."""
+        """Return the 64-byte signature of `content`."""
         return self._private.sign(content)
 
     def export_cert_and_private_key(self, common_name: str) -> bytes:
-        """A self-signed certificate followed by the private key, as PEM; as secret as the key file."""
+        """Return a self-signed certificate and the private key, as PEM. Keep the result as secret as the key file."""
         name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
         builder = x509.CertificateBuilder(name, name, self._private.public_key(), 1, *ALWAYS_VALID)
         private = self._private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -60,7 +60,10 @@ class NodeKey:
 
 
 def verify_signature(public: bytes, content: bytes, signature: bytes) -> bool:
-    """Whether a signature of this content by this public key is valid; False for malformed keys and signatures too."""
+    """Return whether a signature of this content by this public key is valid.
+
+    Returns False for malformed keys and signatures too.
+    """
     try:
         Ed25519PublicKey.from_public_bytes(public).verify(signature, content)
     except (InvalidSignature, ValueError):
@@ -69,9 +72,9 @@ def verify_signature(public: bytes, content: bytes, signature: bytes) -> bool:
 
 
 def load_or_create_key(data_dir: Path) -> NodeKey:
-    """Load the node key of a data folder, and create it if there is none; StorageError says what to do.
+    """Load the node key of a data folder, and create it if there is none.
 
-    Two processes that start at the same time get the same key.
+    Two processes that start at the same time get the same key. Raises StorageError if the key file cannot be used.
     """
     folder = data_dir / IDENTITY_FOLDER
     make_private_folder(folder)
@@ -89,12 +92,15 @@ def load_or_create_key(data_dir: Path) -> NodeKey:
 
 
 def encode_key_file(private: bytes) -> bytes:
-    """The content of a key file."""
+    """Return the content of a key file."""
     return "\n".join((FILE_HEADER, encode_base64url(private), NodeKey(private).text, "")).encode()
 
 
 def decode_key_file(content: bytes) -> NodeKey:
-    """The key in the content of a key file; ValueError if the content is invalid."""
+    """Return the key in the content of a key file.
+
+    Raises ValueError if the content is invalid.
+    """
     header, private, public, end = content.decode("ascii").split("\n")
     if header != FILE_HEADER or end:
         raise ValueError("it is not a key file")
@@ -105,14 +111,18 @@ def decode_key_file(content: bytes) -> NodeKey:
 
 
 def encode_base64url(content: bytes) -> str:
-    """Bytes as base64url without padding."""
+    """Encode bytes as base64url without padding."""
     return base64.urlsafe_b64encode(content).rstrip(b"=").decode()
 
 
 def decode_base64url(text: str) -> bytes:
-    """Decode base64url without padding; ValueError unless the text is exactly what `encode_base64url` gives."""
+    """Decode base64url without padding.
+
+    Raises ValueError unless the text is exactly what `encode_base64url` gives.
+    """
     try:
-        content = base64.b64decode(text.encode("ascii") + b"=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        padding = b"=" * (-len(text) % 4)
+        content = base64.b64decode(text.encode("ascii") + padding, altchars=b"-_", validate=True)
     except (binascii.Error, UnicodeEncodeError) as error:
         raise ValueError("no base64url") from error
     if encode_base64url(content) != text:

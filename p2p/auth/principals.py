@@ -4,7 +4,7 @@ from enum import StrEnum
 
 
 class Principal(StrEnum):
-    """Whose permissions a request has; the guard determines it once, before the handler runs."""
+    """Whose permissions a request has. The auth middleware determines it once, before the handler runs."""
 
     ADMIN = "admin"  # may use all routes
     VOTER = "voter"  # a node that votes on the replicated state
@@ -25,5 +25,5 @@ EVERYBODY = frozenset(Principal)
 
 
 def always_valid() -> bool:
-    """The validity of a credential that cannot be revoked."""
+    """Return True. This is the validity check of a credential that cannot be revoked."""
     return True

@@ -1,4 +1,4 @@
-"""Reads and writes files that only their owner may read, such as keys and tokens. StorageError says what to do.
+"""Reads and writes files that only their owner may read, such as keys and tokens.
 
 Kubernetes' `fsGroup` makes secrets group-readable, and gives the group access to all files of a volume at every start.
 So a read-only secret may be group-readable, and a node takes the group's access to its own files away again.
@@ -25,7 +25,8 @@ logger = logging.getLogger(__name__)
 def read_private_file(path: Path, size_max: int) -> bytes:
     """Read a file that belongs to this user or root, of at most `size_max` bytes.
 
-    StorageError if it does not exist, if it `is_exposed_to_others`, if it is not a regular file, or if it is larger.
+    Raises StorageError if it does not exist, if it `is_exposed_to_others`, if it is not a regular file, or if it is
+    larger.
     """
     try:
         handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -33,6 +34,7 @@ def read_private_file(path: Path, size_max: int) -> bytes:
         raise StorageError(f"{path}: this file does not exist") from None
     except OSError as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
+
     try:
         status = os.fstat(handle)
         if not stat.S_ISREG(status.st_mode):
@@ -47,22 +49,27 @@ def read_private_file(path: Path, size_max: int) -> bytes:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     finally:
         os.close(handle)
+
     if len(content) > size_max:
         raise StorageError(f"{path}: exceeds the {size_max}-byte limit for this type of file")
     return content
 
 
 def is_exposed_to_others(file: Path | int) -> bool:
-    """Whether other users can access a secret, apart from a group that reads a read-only one. Raises OSError."""
+    """Return whether other users can access a secret file.
+
+    The group may read a file that is read-only. Raises OSError if the file cannot be examined.
+    """
     status = os.stat(file)
     is_read_only = (
         not status.st_mode & stat.S_IWUSR or status.st_uid != os.getuid() or os.statvfs(file).f_flag & os.ST_RDONLY
     )
-    return bool(status.st_mode & OTHERS & ~(stat.S_IRGRP if is_read_only else 0))
+    allowed_bits = stat.S_IRGRP if is_read_only else 0
+    return bool(status.st_mode & OTHERS & ~allowed_bits)
 
 
 def can_remove_group_access(path: Path, folder: Path) -> bool:
-    """Whether a path is inside a folder of the node, belongs to this user, and is shared only with its group."""
+    """Return whether a path is inside a folder of the node, belongs to this user, and is shared only with its group."""
     try:
         status = path.stat()
     except OSError:
@@ -80,9 +87,10 @@ def remove_group_access(path: Path, folder: Path) -> None:
 
 
 def create_private_file(path: Path, content: bytes) -> bool:
-    """Create a file that only this user can read, completely or not at all; False if the file exists already.
+    """Create a file that only this user can read, completely or not at all.
 
-    StorageError on a file system without hard links: such a file system has no file owners either.
+    Returns False if the file exists already. StorageError on a file system without hard links: such a file system has
+    no file owners either.
     """
     temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
     try:
@@ -106,7 +114,10 @@ def create_private_file(path: Path, content: bytes) -> bool:
 
 
 def make_private_folder(folder: Path) -> None:
-    """Create a folder that only this user may enter, and its parents; StorageError if that fails."""
+    """Create a folder that only this user may enter, and its parents.
+
+    Raises StorageError if that fails.
+    """
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
         with suppress(FileExistsError):
@@ -117,10 +128,12 @@ def make_private_folder(folder: Path) -> None:
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")
         raise StorageError(f"{folder}: cannot be created ({error.strerror}); {advice}") from error
+
     if not stat.S_ISDIR(status.st_mode):
         raise StorageError(f"{folder} is a file, not a folder; move it aside")
     is_private = status.st_uid == os.getuid() and not stat.S_IMODE(status.st_mode) & OTHERS
-    if not is_private and (reason := explain_no_private_files(folder.parent)):
+    reason = "" if is_private else explain_no_private_files(folder.parent)
+    if reason:
         raise StorageError(reason)
     if status.st_uid != os.getuid():
         raise StorageError(f"{folder} belongs to another user; choose another folder")
@@ -129,7 +142,7 @@ def make_private_folder(folder: Path) -> None:
 
 
 def explain_no_private_files(folder: Path) -> str:
-    """Why the disk of a folder cannot keep files private; "" if it can, or if that cannot be tested."""
+    """Return why the disk of a folder cannot keep files private, or "" if it can, or if that cannot be tested."""
     probe = folder / f"{TEMP_PREFIX}private-{secrets.token_hex(4)}"
     try:
         probe.mkdir(mode=0o700)

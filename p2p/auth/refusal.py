@@ -9,6 +9,6 @@ class Refusal:
     """Why a request is refused; `code` is for programs, `message` for people."""
 
     code: str
-    status: int  # of HTTP
+    status: int  # the HTTP status
     message: str
     details: Mapping[str, float] = field(default_factory=dict)

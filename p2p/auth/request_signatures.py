@@ -28,11 +28,12 @@ DOMAIN = b"ringrift-envelope/1"  # signed too, so that no signature made for ano
 SKEW_S = 60.0  # largest accepted difference between the clocks of two nodes
 NONCE_TTL_S = 2 * SKEW_S  # how long a nonce is remembered
 NONCE_BYTES = 12
-NONCES_PER_SENDER_MAX = 4096  # in NONCE_TTL_S: 34 calls per second
+NONCES_PER_SENDER_MAX = 4096  # allows 34 calls per second over NONCE_TTL_S
 SENDERS_MAX = 2048
-NONCES_OWN = 128  # reserved for each sender: one call per second
-SWEEP_S = 1.0  # between two searches of all senders for expired nonces
-NONCES_SHARED_MAX = 1 << 18  # for all senders together, beyond the reserved ones; 2^19 in total, about 130 MB
+NONCES_OWN = 128  # nonces reserved for each sender, which allow one call per second
+SWEEP_S = 1.0  # the least time between two searches of all senders for expired nonces
+# Nonces that all senders share beyond their reserved ones; both kinds together are 2^19, about 130 MB.
+NONCES_SHARED_MAX = 1 << 18
 CLUSTER_NAME = "[A-Za-z0-9._-]{1,64}"
 TIMESTAMP = r"[0-9]{1,12}\.[0-9]{6}"
 EPOCH_MAX = (1 << 63) - 1
@@ -41,7 +42,7 @@ EPOCH_MAX = (1 << 63) - 1
 class MemberIdentity(NamedTuple):
     """The public key and the role of a cluster member."""
 
-    public: bytes  # 32, its Ed25519 key
+    public: bytes  # the 32 bytes of its Ed25519 public key
     principal: Principal
     is_guest: bool = False
 
@@ -50,7 +51,7 @@ class MemberKeyLookup(Protocol):
     """Looks up the members of the cluster."""
 
     def known(self, node_id: str) -> MemberIdentity | None:
-        """A member; None for anybody else."""
+        """Return the key and role of a member, or None if the node is not a member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +103,7 @@ class SignatureEnvelope(BaseModel):
 def sign_request(
     call: SignedRequestParts, sender: str, address: Recipient, key: NodeKey, *, now: float, nonce: bytes
 ) -> str:
-    """Sign a call made at unix time `now` and return its header; `nonce` is 12 random bytes, never used twice."""
+    """Sign a call made at unix time `now` and return its header. `nonce` is 12 random bytes, never used twice."""
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
     unsigned = SignatureEnvelope(
@@ -120,23 +121,24 @@ def sign_request(
 
 
 def parse_envelope_header(header: str) -> SignatureEnvelope | None:
-    """Parse a header without verifying its signature; None if it is malformed. Never raises."""
+    """Parse a header without verifying its signature. Returns None if it is malformed. Never raises."""
     if len(header) > HEADER_CHARS_MAX:
         return None
     try:
         envelope = SignatureEnvelope.model_validate_json(decode_base64url(header))
-        nonce, signature = decode_base64url(envelope.nonce), decode_base64url(envelope.signature)
+        nonce = decode_base64url(envelope.nonce)
+        signature = decode_base64url(envelope.signature)
     except ValueError:
         return None
     return envelope if len(nonce) == NONCE_BYTES and len(signature) == SIGNATURE_BYTES else None
 
 
 def build_signed_bytes(call: SignedRequestParts, envelope: SignatureEnvelope) -> bytes:
-    """The bytes that are signed: DOMAIN and every field, each prefixed with its length in four bytes."""
+    """Return the bytes that are signed: DOMAIN and every field, each prefixed with its length in four bytes."""
     texts = (call.method, call.target, envelope.sender, envelope.audience, envelope.cluster, str(envelope.epoch),
              envelope.timestamp, envelope.nonce)  # fmt: skip
     fields = (DOMAIN, call.body_sha256, *(text.encode("utf-8", "surrogatepass") for text in texts))
-    return b"".join(struct.pack(">I", len(it)) + it for it in fields)
+    return b"".join(struct.pack(">I", len(part)) + part for part in fields)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,9 +146,9 @@ class NonceCacheLimits:
     """How many nonces are remembered in each lane, to detect replays."""
 
     senders: int = SENDERS_MAX
-    each: int = NONCES_PER_SENDER_MAX  # of one sender
-    own: int = NONCES_OWN  # reserved for each sender
-    shared: int = NONCES_SHARED_MAX  # for all senders, beyond the reserved ones
+    each: int = NONCES_PER_SENDER_MAX  # most nonces of one sender
+    own: int = NONCES_OWN  # nonces reserved for each sender
+    shared: int = NONCES_SHARED_MAX  # nonces that all senders share, beyond the reserved ones
 
     @property
     def nonces_max(self) -> int:
@@ -177,28 +179,35 @@ class RequestVerifier:
         self._nonces = {lane: _ReplayCache(since, self.limits) for lane in Lane}
 
     def validity(self, node_id: str) -> Callable[[], bool]:
-        """A check whether a member still has the key that it has now."""
-        present = self._keys.known(node_id)
+        """Return a function that checks whether a member still has the key that it has now."""
+        original = self._keys.known(node_id)
 
         def is_valid() -> bool:
-            known = self._keys.known(node_id)
-            return known is not None and present is not None and known.public == present.public
+            current = self._keys.known(node_id)
+            return current is not None and original is not None and current.public == original.public
 
         return is_valid
 
     def check(self, call: SignedRequestParts, header: str, *, now: float, epoch: int) -> VerifiedSender | Refusal:
-        """Verify a call received at unix time `now` while this node is in `epoch`: its sender, or why it is refused."""
+        """Verify a call, and return its sender or the reason why it is refused.
+
+        `now` is the unix time at which the call was received, and `epoch` is this node's epoch.
+        """
         envelope = parse_envelope_header(header)
         if envelope is None:
             return Refusal("malformed_envelope", 400, f"the {ENVELOPE_HEADER} header is malformed")
-        known = self._keys.known(envelope.sender)
-        if known is None:
+
+        sender = self._keys.known(envelope.sender)
+        if sender is None:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
-        if not verify_signature(known.public, build_signed_bytes(call, envelope), decode_base64url(envelope.signature)):
+        if not verify_signature(
+            sender.public, build_signed_bytes(call, envelope), decode_base64url(envelope.signature)
+        ):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
+
         nonces = self._nonces[classify_request_lane(call.target)]
         refusal = self._check_recipient(envelope, epoch) or nonces.record_nonce(envelope, now)
-        return refusal or VerifiedSender(envelope.sender, known.principal, known.is_guest)
+        return refusal or VerifiedSender(envelope.sender, sender.principal, sender.is_guest)
 
     def _check_recipient(self, envelope: SignatureEnvelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:
@@ -218,19 +227,20 @@ class _SenderNonces:
     nonces: OrderedDict[str, float] = field(default_factory=OrderedDict)  # timestamps, in the order of arrival
     dropped_until: float = 0.0
 
-    def drop_expired(self, before: float, own: int) -> int:
-        """Drop nonces dated before `before`; return by how many the excess over the `own` reserved ones has shrunk.
+    def drop_expired(self, before: float, reserved: int) -> int:
+        """Drop the nonces dated before `before`, and return how many shared slots that frees.
 
-        Stops at the first nonce that it keeps: timestamps arrive nearly in order, so others stay only a little longer.
+        A sender uses shared slots for its nonces beyond the `reserved` ones. The search stops at the first nonce that
+        it keeps: timestamps arrive nearly in order, so other expired ones stay only a little longer.
         """
-        beyond = max(0, len(self.nonces) - own)
+        excess_before = max(0, len(self.nonces) - reserved)
         while self.nonces:
             nonce, timestamp = next(iter(self.nonces.items()))
             if timestamp >= before:
                 break
             del self.nonces[nonce]
             self.dropped_until = max(self.dropped_until, timestamp)
-        return beyond - max(0, len(self.nonces) - own)
+        return excess_before - max(0, len(self.nonces) - reserved)
 
 
 class _ReplayCache:
@@ -240,19 +250,22 @@ class _ReplayCache:
         self._since = since
         self._limits = limits
         self._shared = 0  # nonces that senders have beyond their reserved ones
-        self._swept = 0.0
+        self._swept_at = 0.0
         self._senders: OrderedDict[str, _SenderNonces] = OrderedDict()  # by sender, the latest caller at the end
 
     def record_nonce(self, envelope: SignatureEnvelope, now: float) -> Refusal | None:
-        """Remember the nonce of a call; a refusal if its date is wrong, if it is a replay, or if the cache is full."""
+        """Remember the nonce of a call. Returns a refusal for a wrong date, a replay or a full cache."""
         timestamp = float(envelope.timestamp)
         calls = self._senders.get(envelope.sender)
         if calls is not None:
             self._drop_expired(calls, now)
-        forgotten = max(self._since, 0.0 if calls is None else calls.dropped_until)
-        if abs(timestamp - now) > SKEW_S or timestamp <= forgotten:
+
+        # A call from the time whose nonces are forgotten could be a replay.
+        forgotten_until = max(self._since, 0.0 if calls is None else calls.dropped_until)
+        if abs(timestamp - now) > SKEW_S or timestamp <= forgotten_until:
             text = "the clocks are too far apart, or the call is too old"
             return Refusal("clock_off", 401, text, {"server_time": now})
+
         if calls is None:
             calls = self._add_sender(envelope.sender, now)
             if calls is None:
@@ -261,19 +274,22 @@ class _ReplayCache:
             return Refusal("replayed", 401, "this call was already received and is rejected as a replay")
         if len(calls.nonces) >= self._limits.each or not self._has_capacity(calls, now):
             return Refusal("too_many_calls", 503, "too many calls in the last two minutes; try again later")
-        self._shared += len(calls.nonces) >= self._limits.own
+
+        if len(calls.nonces) >= self._limits.own:
+            self._shared += 1
         calls.nonces[envelope.nonce] = timestamp
         self._senders.move_to_end(envelope.sender)
         return None
 
     def _add_sender(self, sender: str, now: float) -> _SenderNonces | None:
-        """Add a sender, if necessary in place of one whose nonces have all expired; None if there is none."""
+        """Add a sender, if necessary in place of one whose nonces have all expired. Returns None if it does not fit."""
         if len(self._senders) >= self._limits.senders:
-            idle = next(self._find_idle_senders(now), None)
-            if idle is None:
+            idle_sender = next(self._find_idle_senders(now), None)
+            if idle_sender is None:
                 return None
-            self._since = max(self._since, self._senders.pop(idle).dropped_until)
-        calls = self._senders[sender] = _SenderNonces()
+            self._since = max(self._since, self._senders.pop(idle_sender).dropped_until)
+        calls = _SenderNonces()
+        self._senders[sender] = calls
         return calls
 
     def _find_idle_senders(self, now: float) -> Iterator[str]:
@@ -286,14 +302,14 @@ class _ReplayCache:
         self._shared -= calls.drop_expired(now - NONCE_TTL_S, self._limits.own)
 
     def _has_capacity(self, calls: _SenderNonces, now: float) -> bool:
-        """Whether a sender may have one more nonce, from its reserved ones or from those that all senders share.
+        """Return whether a sender may have one more nonce, from its reserved ones or from those that all senders share.
 
         If the shared ones are used up, expired nonces of all senders are dropped first, at most once a second.
         """
         if len(calls.nonces) < self._limits.own or self._shared < self._limits.shared:
             return True
-        if abs(now - self._swept) >= SWEEP_S:
-            self._swept = now
-            for each in self._senders.values():
-                self._drop_expired(each, now)
+        if abs(now - self._swept_at) >= SWEEP_S:
+            self._swept_at = now
+            for sender_nonces in self._senders.values():
+                self._drop_expired(sender_nonces, now)
         return self._shared < self._limits.shared

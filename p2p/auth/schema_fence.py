@@ -12,20 +12,20 @@ SCHEMA_TOO_OLD = "schema_too_old"
 
 @dataclass(frozen=True, slots=True)
 class OutdatedNodeFence:
-    """What the guard needs to keep such nodes out."""
+    """What the auth middleware needs to refuse outdated nodes."""
 
     cluster_schema: Callable[[], int] = lambda: 1
     record: Callable[[str, int], None] = lambda _node, _schema: None  # gets the sender of each signed request
 
 
 def parse_schema_header(headers: Mapping[str, str]) -> int:
-    """The newest schema that the sender of a request supports; 1 without a valid header."""
+    """Return the newest schema that the sender of a request supports, or 1 if it sent no valid header."""
     text = headers.get(SCHEMA_HEADER, "")
     return int(text) if re.fullmatch("[1-9][0-9]{0,5}", text) else 1
 
 
 def check_schema_support(node: str, supported: int, needed: int) -> Refusal | None:
-    """The refusal for a node that is too old. Earlier releases show its message to their operators."""
+    """Return a refusal if a node is too old, or else None. Earlier releases show its message to their operators."""
     if supported >= needed:
         return None
     text = (

@@ -1,7 +1,7 @@
 """SecretReloader: reloads certificates and token files when they change, and keeps the last good ones if that fails.
 
-Files are polled through their links, which also sees Kubernetes and certbot swap a link. A change is loaded once it has
-lasted for two polls, so that a file in the middle of a write, or a certificate ahead of its key, is not.
+Files are polled through their links, so it is noticed when Kubernetes or certbot swaps a link. A change must last for
+two polls before it is loaded. This skips a file in the middle of a write, and a certificate that precedes its key.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from p2p.auth.token_credentials import Credentials
 from ringrift_core.config.environment import ConfigError
 
 POLL_S = 1.0
-STALLED_S = 60.0  # for one poll; a mount that hangs takes longer
+STALLED_S = 60.0  # a poll that takes longer is reported, because a mount may hang
 
 FileStamp = tuple[int, ...]  # differs whenever the content or mode of a file does; empty for an inaccessible file
 
@@ -35,8 +35,8 @@ class _WatchedFiles:
     subject: str
     paths: Sequence[Path]
     load: Callable[[], None]
-    polled: list[FileStamp]
-    loaded: list[FileStamp] | None
+    polled: list[FileStamp]  # the stamps at the latest poll
+    loaded: list[FileStamp] | None  # the stamps of the files in use; None after a failed load
     error: str = ""
 
 
@@ -95,9 +95,10 @@ class SecretReloader:
         """Reload what has changed, and retry what has failed. Reads the disk."""
         self._poll_started_s = min(self._poll_started_s, self._monotonic())
         for watch in self._watches:
-            previous = watch.polled
+            previous_stamps = watch.polled
             watch.polled = [_read_file_stamp(path) for path in watch.paths]
-            if force or previous == watch.polled != watch.loaded:
+            is_stable = watch.polled == previous_stamps
+            if force or (is_stable and watch.polled != watch.loaded):
                 self._reload(watch)
         self._poll_started_s = math.inf
 
@@ -107,8 +108,10 @@ class SecretReloader:
         except ConfigError as error:
             if str(error) != watch.error:
                 logger.warning("cannot reload the %s, so the previous one still applies: %s", watch.subject, error)
-            watch.loaded, watch.error = None, str(error)
+            watch.loaded = None
+            watch.error = str(error)
             return
+
         watch.loaded = watch.polled
         watch.error = ""
         for listener in self.listeners:
@@ -116,7 +119,10 @@ class SecretReloader:
         logger.info("reloaded the %s", watch.subject)
 
     def failure_conditions(self, node: str = "") -> Iterator[Condition]:
-        """The reloads that fail. Paths and details stay in the log, because anyone may read `/health`."""
+        """Yield a condition for each reload that fails or hangs.
+
+        Paths and details stay in the log, because anyone may read `/health`.
+        """
         for watch in self._watches:
             if watch.error:
                 yield Condition(
@@ -138,7 +144,7 @@ class SecretReloader:
 
 
 def ignored_file_conditions(credentials: Credentials, node: str = "") -> Iterator[Condition]:
-    """A condition while a token file has no effect, so that replacing its token does not revoke the old one."""
+    """Yield a condition if a variable overrides a token file, because editing that file then revokes nothing."""
     if credentials.conflicts:
         yield Condition(
             type=ConditionType.SETTINGS_CONFLICT,

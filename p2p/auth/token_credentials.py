@@ -21,14 +21,14 @@ ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"
 CLUSTER_VARIABLE = "RINGRIFT_CLUSTER_AUTH_TOKEN"
 CHARS_MIN = 16
 CHARS_MAX = 512
-CHARACTERS = re.compile("[A-Za-z0-9._~+/=-]+")  # of a token; they need no escaping in a header
+CHARACTERS = re.compile("[A-Za-z0-9._~+/=-]+")  # the characters of a token, which need no escaping in a header
 FILE_BYTES_MAX = 4096
 BEARER = re.compile("(?i:bearer) +([A-Za-z0-9._~+/=-]{1,512})")
 ADVICE = "create one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.token)"
 
 
 def is_well_formed_token(text: str) -> bool:
-    """Whether a string can be a token."""
+    """Return whether a string can be a token."""
     return CHARS_MIN <= len(text) <= CHARS_MAX and CHARACTERS.fullmatch(text) is not None
 
 
@@ -38,7 +38,11 @@ class SecretToken:
     __slots__ = ("_digest", "_text")
 
     def __init__(self, text: str, source: str) -> None:
-        """ConfigError if the text is too short or cannot be sent in a header; it names `source`, never the text."""
+        """Validate a token's text.
+
+        Raises ConfigError if the text is too short or cannot be sent in a header. The message names `source`, never the
+        text.
+        """
         if len(text) < CHARS_MIN:
             raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
         if not is_well_formed_token(text):
@@ -49,11 +53,11 @@ class SecretToken:
         self._digest = _hash_token(text)
 
     def matches(self, text: str) -> bool:
-        """Whether a string is this token, compared in constant time."""
+        """Return whether a string is this token, compared in constant time."""
         return hmac.compare_digest(self._digest, _hash_token(text))
 
     def reveal(self) -> str:
-        """The secret text, for the `Authorization` header of a request to another node."""
+        """Return the secret text, for the `Authorization` header of a request to another node."""
         return self._text
 
     def __repr__(self) -> str:
@@ -68,7 +72,7 @@ class AccessGrant:
     """What a credential allows."""
 
     principal: Principal
-    is_valid: Callable[[], bool] = always_valid  # whether it still does
+    is_valid: Callable[[], bool] = always_valid  # checks whether the credential is still valid
     token: SecretToken | None = None  # a token that is not one of this node's; the leader checks it too
 
 
@@ -84,12 +88,13 @@ class Credentials:
         more: Sequence[SecretToken] = (),
         conflicts: Sequence[str] = (),
     ) -> None:
-        """`more` are other cluster tokens that are accepted, while nodes change from one to another.
+        """Collect a node's tokens.
 
-        ConfigError if the admin token is among them: then anyone with the cluster token would be an admin.
+        `more` are further cluster tokens that are accepted while nodes change from one to another. Raises ConfigError
+        if the admin token is also a cluster token, because anyone with the cluster token would then be an admin.
         """
-        self._accepted = (*(() if cluster is None else (cluster,)), *more)
-        if admin is not None and any(admin.matches(it.reveal()) for it in self._accepted):
+        self._accepted = tuple(more) if cluster is None else (cluster, *more)
+        if admin is not None and any(admin.matches(token.reveal()) for token in self._accepted):
             raise ConfigError("the admin token and the cluster token are the same; use two different tokens")
         self.admin = admin
         self.cluster = cluster  # the one that this node presents to others
@@ -103,19 +108,19 @@ class Credentials:
         self.conflicts = renewed.conflicts
 
     def authenticate(self, text: str) -> Principal | None:
-        """The principal that a token proves; None for an unknown token."""
+        """Return the principal that a token proves, or None for an unknown token."""
         is_admin = self.admin is not None and self.admin.matches(text)
-        is_cluster = sum(it.matches(text) for it in self._accepted) > 0  # compares with all, in constant time
+        is_cluster = sum(token.matches(text) for token in self._accepted) > 0  # compares with all, in constant time
         if is_admin:
             return Principal.ADMIN
         return Principal.OBSERVER if is_cluster else None
 
     def token_for_principal(self, principal: Principal) -> SecretToken | None:
-        """The token that proves a principal to another node; None where this node has none."""
+        """Return the token that proves a principal to another node, or None if this node has no such token."""
         return {Principal.ADMIN: self.admin, Principal.OBSERVER: self.cluster}.get(principal)
 
     def secret_texts(self) -> tuple[str, ...]:
-        """The secret texts, for the filter that removes them from the logs."""
+        """Return the secret texts, for the filter that removes them from the logs."""
         return tuple(token.reveal() for token in (self.admin, *self._accepted) if token is not None)
 
     def __repr__(self) -> str:
@@ -123,13 +128,16 @@ class Credentials:
 
 
 def parse_bearer_token(header: str) -> str | None:
-    """The bearer token in an `Authorization` header; None if it has none."""
-    found = BEARER.fullmatch(header.strip(" \t")) if len(header) <= 2 * CHARS_MAX else None
-    return found and found[1]
+    """Return the bearer token in an `Authorization` header, or None if it has none."""
+    match = BEARER.fullmatch(header.strip(" \t")) if len(header) <= 2 * CHARS_MAX else None
+    return match and match[1]
 
 
 def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Credentials:
-    """Load the tokens of a node; environment variables take precedence over files. ConfigError says what to do."""
+    """Load the tokens of a node. Environment variables take precedence over files.
+
+    Raises ConfigError if a token or its file cannot be used.
+    """
     for path in filter(None, (node.admin_token_file, node.cluster_token_file)):
         remove_group_access(path, node.data_dir)
     secret = _read_secret(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
@@ -140,7 +148,10 @@ def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Cred
 
 
 def find_token_conflicts(files: Mapping[str, Path | None], environment: Mapping[str, str]) -> list[str]:
-    """A warning for each token file that loses to its variable. It has no path, because anyone may read `/health`."""
+    """Return a warning for each token file that an environment variable overrides.
+
+    The warnings name no path, because anyone may read `/health`.
+    """
     conflicts = []
     for variable, path in files.items():
         secret = read_secret(variable, environment)
@@ -157,15 +168,21 @@ def find_token_conflicts(files: Mapping[str, Path | None], environment: Mapping[
 
 
 def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[SecretToken, ...]:
-    """Load the cluster tokens, of which the first is presented to others; `setting` names the file in a ConfigError."""
+    """Load the cluster tokens, of which the first is presented to others.
+
+    `setting` names the file in a ConfigError.
+    """
     secret = _read_secret(CLUSTER_VARIABLE, setting, path, environment)
-    return () if secret is None else tuple(SecretToken(text, secret[1]) for text in secret[0].split(","))
+    if secret is None:
+        return ()
+    texts, source = secret
+    return tuple(SecretToken(text, source) for text in texts.split(","))
 
 
 def _read_secret(
     variable: str, setting: str, path: Path | None, environment: Mapping[str, str]
 ) -> tuple[str, str] | None:
-    """The text of a variable or a file, and where it comes from; None if there is neither."""
+    """Return the text of a variable or a file, and where it comes from, or None if there is neither."""
     secret = read_secret(variable, environment)
     if secret is not None:
         return secret, variable
