@@ -16,10 +16,11 @@ from p2p.consensus.process.main_loop import run_raft_process
 
 
 def main() -> int:
-    """Run until the socket closes; return 0 after a clean end, 1 when the process could not continue."""
+    """Run until the control socket closes. Returns 0 after a clean end, and 1 if the process could not continue."""
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    return asyncio.run(run_raft_process(*(socket.socket(fileno=int(it)) for it in sys.argv[1:3])))
+    sockets = [socket.socket(fileno=int(descriptor)) for descriptor in sys.argv[1:3]]
+    return asyncio.run(run_raft_process(*sockets))
 
 
 if __name__ == "__main__":

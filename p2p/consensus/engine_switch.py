@@ -51,14 +51,16 @@ class ConsensusSwitch(Generic[S, R]):
     def __init__(self, engine: ConsensusEngine[S, R]) -> None:
         self._engine = engine
         self._serving: ConsensusEngine[S, R] | None = None
-        self._changing_since = -math.inf  # time of the event loop; where `_serving` is None
-        self._floor: tuple[int, S] = (engine.version, engine.state)  # shown until the engine has caught up with it
+        self._changing_since = -math.inf  # when the latest change of engine began, on the event loop's clock
+        # The floor is the state at which the previous engine ended. It stays visible until the new one has caught up.
+        self._floor_version = engine.version
+        self._floor_state = engine.state
         self._listeners: list[Listener[S, R]] = []
         self._record_listeners: list[RecordListener] = []
         self._snapshot_listeners: list[SnapshotListener[S]] = []
         self._changes: asyncio.Queue[EngineSwitchRequest[S, R] | None] = asyncio.Queue(1)
         self._tasks = asyncio.TaskGroup()
-        self.problem_hint = ""  # set from outside: added to `write_problem` as an explanation; "" for none
+        self.problem_hint = ""  # an explanation that the owner of this object may add to `write_problem`
 
     # ---- status ----
 
@@ -70,33 +72,32 @@ class ConsensusSwitch(Generic[S, R]):
     @property
     def state(self) -> S:
         """The latest state that was applied here."""
-        version, state = self._floor
-        return self._engine.state if self._engine.version >= version else state
+        return self._engine.state if self._engine.version >= self._floor_version else self._floor_state
 
     @property
     def version(self) -> int:
         """The version of `state`."""
-        return max(self._floor[0], self._engine.version)
+        return max(self._floor_version, self._engine.version)
 
     @property
     def leader_term(self) -> int | None:
-        """The term in which this node leads; None while it does not."""
+        """The term in which this node leads, or None while it does not."""
         return None if self._serving is None else self._serving.leader_term
 
     @property
     def write_problem(self) -> str:
-        """Why the state cannot be written to; "" when it can, and during a change of engine that is not taking long."""
+        """Why the state cannot be written to, or "" if it can. A brief change of engine is not reported."""
         problem = self._describe_slow_switch() if self._serving is None else self._serving.write_problem
         return f"{problem}; {self.problem_hint}" if problem and self.problem_hint else problem
 
     def on_applied(self, listener: Listener[S, R]) -> None:
-        """Call `listener` after each payload that is applied from now on; it must not raise."""
+        """Call `listener` after each payload that is applied from now on. It must not raise."""
         if len(self._listeners) >= LISTENERS_MAX:
             raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._listeners.append(listener)
 
     def on_record(self, listener: RecordListener) -> None:
-        """Call `listener` with the version and payload of each record; versions may be skipped, none comes twice."""
+        """Call `listener` with the version and payload of each record. Versions may be skipped but never repeat."""
         if len(self._record_listeners) >= LISTENERS_MAX:
             raise PreconditionError(f"at most {LISTENERS_MAX} listeners are allowed")
         self._record_listeners.append(listener)
@@ -113,24 +114,34 @@ class ConsensusSwitch(Generic[S, R]):
     # ---- requests ----
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
-        """Add a payload to the log (managers/state/ports.py); StorageError while the engine is being changed."""
+        """Add a payload to the log (managers/state/ports.py).
+
+        Raises StorageError while the engine is being changed.
+        """
         if self._serving is None:
             raise StorageError(CHANGING)
         return await self._serving.propose(body, timeout_s)
 
     async def changed(self, version: int, timeout_s: float) -> int:
-        """Wait until the version exceeds the given one, at most `timeout_s`; return the version then."""
+        """Wait at most `timeout_s` for a version above the given one, and return the current version."""
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
-        while self.version <= version and (left_s := end_s - loop.time()) > 0:
+        while self.version <= version:
+            left_s = end_s - loop.time()
+            if left_s <= 0:
+                break
             await self._engine.changed(version, min(left_s, STEP_S))
         return self.version
 
     async def switch_engine(
         self, make: Callable[[int, S], ConsensusEngine[S, R]], ready: Callable[[], Awaitable[None]]
     ) -> None:
-        """Replace the engine and wait until the new one works; see `EngineSwitchRequest`. One change at a time."""
-        self._serving, self._changing_since = None, asyncio.get_running_loop().time()
+        """Replace the engine, and wait until the new one works.
+
+        `EngineSwitchRequest` describes the arguments. Only one change may be under way at a time.
+        """
+        self._serving = None
+        self._changing_since = asyncio.get_running_loop().time()
         done = asyncio.get_running_loop().create_future()
         await self._changes.put(EngineSwitchRequest(make, ready, done))
         await done
@@ -161,6 +172,7 @@ class ConsensusSwitch(Generic[S, R]):
         await exit_task_group(self._tasks, error)
 
     async def _engine_lifecycle_loop(self, started: asyncio.Future[None]) -> None:
+        """Run one engine after the other, until None arrives in place of a request for a change."""
         change: EngineSwitchRequest[S, R] | None = None
         while True:
             async with AsyncExitStack() as stack:
@@ -172,13 +184,22 @@ class ConsensusSwitch(Generic[S, R]):
                         return  # `__aenter__` raises it
                     raise
                 _resolve_future(started if change is None else change.done)
+
                 change = await self._changes.get()
                 self._serving = None
-                self._floor = self.version, self.state
+                self._raise_floor()
+
             if change is None:
                 return
-            self._floor = max(self._floor, (self._engine.version, self._engine.state), key=lambda it: it[0])
-            self._engine = change.make(*self._floor)
+            if self._engine.version > self._floor_version:  # it applied more records while it stopped
+                self._raise_floor()
+            self._engine = change.make(self._floor_version, self._floor_state)
+
+    def _raise_floor(self) -> None:
+        """Move the floor up to the engine's state, unless the engine is still behind it."""
+        if self._engine.version >= self._floor_version:
+            self._floor_version = self._engine.version
+            self._floor_state = self._engine.state
 
     async def _start_engine(self, stack: AsyncExitStack, change: EngineSwitchRequest[S, R] | None) -> None:
         engine = self._engine
@@ -187,31 +208,39 @@ class ConsensusSwitch(Generic[S, R]):
         engine.on_applied(self._notify_applied)
         engine.on_snapshot(self._handle_snapshot)
         if change is not None:
-            self._notify_snapshot(*self._floor, engine.state)  # what the engine applied at its start was not reported
+            # The records that the engine applied at its start were not reported.
+            self._notify_snapshot(self._floor_version, self._floor_state, engine.state)
             await change.ready()
         self._serving = engine
 
     def _notify_applied(self, before: S, after: S, result: R) -> None:
         """Report an applied record, unless the previous engine has reported it."""
-        if self._engine.version > self._floor[0]:
+        if self._engine.version > self._floor_version:
             for listener in self._listeners:
                 listener(before, after, result)
 
     def _handle_snapshot(self, version: int, before: S, after: S) -> None:
-        """Report a jump of the engine; once it has caught up it may also go back, to what the other nodes have."""
-        if version >= self._floor[0]:
-            self._floor = 0, before
+        """Report that a snapshot has replaced the engine's state.
+
+        An engine that has caught up may also go back to what the other nodes have, so the floor is dropped.
+        """
+        if version >= self._floor_version:
+            self._floor_version = 0
+            self._floor_state = before
         self._notify_snapshot(version, before, after)
 
     def _notify_snapshot(self, version: int, before: S, after: S) -> None:
-        """Report a jump beyond the state already shown, starting from there: a new engine may have begun empty."""
-        if self._engine.version > self._floor[0]:
-            shown = before if version > self._floor[0] else self._floor[1]
+        """Tell the listeners of a snapshot that leads beyond the floor.
+
+        A new engine may have begun empty, so the change is reported as starting no earlier than the floor.
+        """
+        if self._engine.version > self._floor_version:
+            visible_state = before if version > self._floor_version else self._floor_state
             for listener in self._snapshot_listeners:
-                listener(max(version, self._floor[0]), shown, after)
+                listener(max(version, self._floor_version), visible_state, after)
 
     def _notify_record(self, version: int, body: bytes) -> None:
-        if version > self._floor[0]:
+        if version > self._floor_version:
             for listener in self._record_listeners:
                 listener(version, body)
 

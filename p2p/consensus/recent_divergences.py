@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from managers.runtime.condition import Condition, ConditionType
 from p2p.consensus.raft.effects import DivergenceKind
 
-REPORTED_S = 60.0
+REPORTED_S = 60.0  # how long a divergence is reported
 REASONS = {
     DivergenceKind.FORGOT: (
         "its data folder was restored from an old backup, or has lost its log; the other voters are sending it "
@@ -30,7 +30,7 @@ class RecentDivergences:
         self._noticed: dict[str, tuple[float, DivergenceKind]] = {}  # when it was noticed last, by node
 
     def record(self, node: str, kind: DivergenceKind) -> None:
-        """Report a node from now on; logged once."""
+        """Record that a node has diverged, and log it unless it is already being reported."""
         if self._recent_kinds().get(node) is not kind:
             logger.warning("%s: %s", node, REASONS[kind])
         self._noticed[node] = time.monotonic(), kind
@@ -42,7 +42,7 @@ class RecentDivergences:
         return {node: REASONS[kind] for node, kind in kinds if kind is not DivergenceKind.REFUSED_TRUNCATION}
 
     def conditions(self, node: str) -> Iterator[Condition]:
-        """Whether this `node` and its leader have disagreed about commands that it had applied."""
+        """Yield a condition if `node` and its leader have recently disagreed about commands that it had applied."""
         kind = self._recent_kinds().get(node)
         if kind is DivergenceKind.REFUSED_TRUNCATION:
             reason = "TruncationRefused"
@@ -58,4 +58,4 @@ class RecentDivergences:
 
     def _recent_kinds(self) -> dict[str, DivergenceKind]:
         since = time.monotonic() - REPORTED_S
-        return {node: kind for node, (at, kind) in self._noticed.items() if at >= since}
+        return {node: kind for node, (noticed_at, kind) in self._noticed.items() if noticed_at >= since}

@@ -31,11 +31,12 @@ from ringrift_core.errors import PreconditionError, RulesError, StorageError
 S = TypeVar("S")
 R = TypeVar("R")
 APPLY_BATCH = 64  # records applied before other tasks get a turn on the loop
-RESTART_MIN_S, RESTART_MAX_S = 0.1, 5.0  # before a raft process is started again; doubles
+RESTART_MIN_S = 0.1  # the first pause before a raft process is restarted; it doubles each time
+RESTART_MAX_S = 5.0
 STABLE_RUN_S = 10.0  # after a run of this length the pause starts at its minimum again
 LEADERLESS_S = 2.0  # an election may take this long before `write_problem` reports it
 SILENT_S = 2.0  # a raft process that is silent for this long counts as stuck
-# For a raft process to report its status; the one of an earlier control process may have to end first.
+# How long a raft process may take to report its status. That of an earlier control process may have to end first.
 STARTUP_S = 15.0
 STATUS_LISTENERS_MAX = 16
 
@@ -53,8 +54,8 @@ class VoterConfig:
     node: str
     key_path: Path
     store: Path  # the folder of its log
-    voters: tuple[str, ...]  # this one included; ignored when its store has them
-    profile: str = "lan"  # changes to wan while round trips are long; wan: always
+    voters: tuple[str, ...]  # the voters, including this one; ignored if the store already has them
+    profile: str = "lan"  # "lan" switches to wan timing while round trips are long; "wan" always uses it
 
 
 @dataclass(slots=True)
@@ -84,10 +85,12 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         base: tuple[int, Callable[[], bytes]] | None = None,
         read_back: Listener[S, R] | None = None,
     ) -> None:
-        """`base` founds a group of `voter.voters` if the store is empty: a version and what makes its snapshot.
+        """Create a voter's replica.
 
-        That function runs in a thread. `read_back` is called for records applied before the raft process first reports
-        its status.
+        Args:
+            base: A version, and a function that makes its snapshot in a thread. If the store is empty, a group of
+                `voter.voters` is founded from this snapshot.
+            read_back: Called for the records that are applied before the raft process first reports its status.
         """
         super().__init__(machine)
         self._voter = voter
@@ -95,11 +98,11 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         self._read_back = () if read_back is None else (read_back,)
         self._reading_back = True
         self.outdated = RecentDivergences()
-        self.may_lead = True  # False: another voter takes over the leadership, if it can
+        self.may_lead = True  # if False, another voter takes over the leadership if it can
         self._peers = pipe_messages.SetRaftPeers(())
         self._child: RaftChildProcess | None = None
         self._reports: _RaftProcessStatus | None = None
-        self._ended = ""  # how the previous raft process ended, until the next one has reported its status
+        self._exit_reason = ""  # how the previous raft process ended, until the next one reports its status
         self._status_listeners: list[StatusListener] = []
         tag_prefix = secrets.token_bytes(TAG_PREFIX_BYTES)
         self._requests = PendingRequests[R](self._send_to_raft_process, lambda: self.write_problem, tag_prefix)
@@ -113,18 +116,18 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
 
     @property
     def voter_status(self) -> effects.VoterStatus | None:
-        """The voter's view of its group as last reported by the raft process; None before its first report."""
+        """The voter's view of its group as last reported by the raft process, or None before its first report."""
         return None if self._reports is None else self._reports.status
 
     @property
     def leader_term(self) -> int | None:
-        """The term in which this voter leads; None while it does not."""
+        """The term in which this voter leads, or None while it does not."""
         status = self.voter_status
         return status.term if status is not None and status.role is effects.RaftRole.LEADER else None
 
     @property
     def raft_process_pid(self) -> int | None:
-        """The process id of the raft process; None while there is none."""
+        """The process id of the raft process, or None while there is none."""
         return None if self._child is None else self._child.pid
 
     @property
@@ -134,23 +137,24 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
 
     @property
     def write_problem(self) -> str:
-        """Why the state cannot be written to; "" when it can. For the event loop's thread only."""
+        """Why the state cannot be written to, or "" if it can. Read it only on the event loop's thread."""
         now = asyncio.get_running_loop().time()
         reports = self._reports
         if reports is None:
-            return f"the raft process {self._ended or 'has not been started yet'}"
+            return f"the raft process {self._exit_reason or 'has not been started yet'}"
         if now - reports.at_s > SILENT_S:
             return f"the raft process has not responded for {now - reports.at_s:.0f} s; check the disk"
+
         status = reports.status
         if status is None:
-            return f"the raft process {self._ended or 'is starting'}"
+            return f"the raft process {self._exit_reason or 'is starting'}"
         if not status.quorum:
             missing = sorted(set(status.voters) - {self._voter.node, *reports.connected})
             names = ", ".join(missing)
             return f"no majority of the {len(status.voters)} voters is connected; missing: {names} (restart them)"
         if status.leader is None and now - reports.leaderless_s > LEADERLESS_S:
-            for_s = now - reports.leaderless_s
-            return f"the voters have had no leader for {for_s:.0f} s; run `ringrift-p2p voters` for details"
+            leaderless_s = now - reports.leaderless_s
+            return f"the voters have had no leader for {leaderless_s:.0f} s; run `ringrift-p2p voters` for details"
         return ""
 
     def add_status_listener(self, listener: StatusListener) -> None:
@@ -162,39 +166,41 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     # ---- requests ----
 
     def set_peers(self, peers: tuple[pipe_messages.RaftPeer, ...]) -> None:
-        """Replace the list of nodes that may connect and their addresses; anyone who is to vote must be in it."""
+        """Replace the list of nodes that may connect and their addresses. Anyone who is to vote must be in it."""
         self._peers = pipe_messages.SetRaftPeers(peers)
         self._send_to_raft_process(self._peers)
 
     def accept_connection(self, connection: socket.socket) -> None:
-        """Take over a connection that another voter has opened to the node's port; close it if nobody needs it."""
+        """Take over a connection that another voter has opened to the node's port. Close it if nobody needs it."""
         if self._child is None:
             connection.close()
         else:
             self._child.hand_over_socket(connection)
 
     async def propose(self, body: bytes, timeout_s: float) -> R:
-        """Add a payload to the log; return its result once it is durable and applied (errors: managers/state/ports.py).
+        """Add a payload to the log, and return its result once it is durable and applied.
 
-        Without a leader it is retried. A TimeoutError says what was in the way.
+        The proposal is retried while there is no leader. A TimeoutError says what was in the way.
+        managers/state/ports.py lists the other errors.
         """
         if not self._serving:
             raise StorageError("the log is closed")
         return await self._requests.propose(body, timeout_s)
 
     async def add_voter(self, node: str) -> None:
-        """Make a node a voter; returns when the leader has accepted this, `voter_status.voters` shows when it is done.
+        """Make a node a voter.
 
-        PreconditionError when it is impossible now, StorageError without a response; likewise the two methods below.
+        This returns when the leader has accepted the change. `voter_status.voters` shows when it is complete. Raises
+        PreconditionError if the change is impossible now, and StorageError if there is no response.
         """
         await self._requests.change_voters(pipe_messages.VoterChangeAction.ADD, node)
 
     async def remove_voter(self, node: str) -> None:
-        """Remove a node from the voters."""
+        """Remove a node from the voters. Raises the same errors as `add_voter`."""
         await self._requests.change_voters(pipe_messages.VoterChangeAction.REMOVE, node)
 
     async def transfer_leadership(self, node: str | None = None) -> None:
-        """Transfer the leadership to another voter, the most up-to-date one if none is named."""
+        """Transfer the leadership to `node`, or to any up-to-date voter. Raises the same errors as `add_voter`."""
         await self._requests.change_voters(pipe_messages.VoterChangeAction.TRANSFER, node)
 
     def renew(self) -> None:
@@ -206,15 +212,15 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
         self._started = asyncio.get_running_loop().create_future()
-        serving = self._tasks.create_task(self._supervise_process(self._started), name="raft")
+        supervisor = self._tasks.create_task(self._supervise_process(self._started), name="raft")
         try:
             async with asyncio.timeout(STARTUP_S + RESTART_MAX_S):
                 await self._started
         except BaseException as error:
-            serving.cancel()
+            supervisor.cancel()
             await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
-                raise StorageError(f"the raft process {self._ended or 'has not started'}") from None
+                raise StorageError(f"the raft process {self._exit_reason or 'has not started'}") from None
             raise
         self._serving = True
         return self
@@ -222,7 +228,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
     async def __aexit__(
         self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
     ) -> None:
-        """Stop the raft process; pending proposals may or may not have been written."""
+        """Stop the raft process. Pending proposals may or may not have been written."""
         self._serving = False
         self._closing.set()
         self._requests.fail_all("the log was closed")
@@ -233,32 +239,37 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             await exit_task_group(self._tasks, error)
 
     async def _supervise_process(self, started: asyncio.Future[None]) -> None:
+        """Keep a raft process running until the log is closed. A failure to start at all is reported in `started`."""
         loop = asyncio.get_running_loop()
-        first_s = loop.time()
+        first_started_s = loop.time()
         pause_s = RESTART_MIN_S
         while not self._closing.is_set():
             started_s = loop.time()
-            self._ended, is_temporary = await self._run_process()
+            self._exit_reason, is_temporary = await self._run_process()
             if self._closing.is_set():
                 return
-            if not started.done() and (not is_temporary or loop.time() - first_s > STARTUP_S):
-                started.set_exception(StorageError(f"the raft process {self._ended}"))
+            if not started.done() and (not is_temporary or loop.time() - first_started_s > STARTUP_S):
+                started.set_exception(StorageError(f"the raft process {self._exit_reason}"))
                 return
-            logger.error("the raft process %s; restarting it", self._ended)
-            pause_s = RESTART_MIN_S if loop.time() - started_s > STABLE_RUN_S else pause_s
+
+            logger.error("the raft process %s; restarting it", self._exit_reason)
+            if loop.time() - started_s > STABLE_RUN_S:
+                pause_s = RESTART_MIN_S
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await self._closing.wait()
             pause_s = backoff_s(pause_s, 1, RESTART_MAX_S)
 
     async def _run_process(self) -> tuple[str, bool]:
-        """Run one raft process; return how it ended and whether another process was in its way."""
+        """Run one raft process, and return how it ended and whether another process was in its way."""
         loop = asyncio.get_running_loop()
         try:
             child = await RaftChildProcess.start()
         except StorageError as error:
             return f"cannot be started: {error}", False
-        reports = self._reports = _RaftProcessStatus(loop.time(), loop.time())
+
+        reports = _RaftProcessStatus(at_s=loop.time(), leaderless_s=loop.time())
+        self._reports = reports
         self._child = child
         try:
             await self._send_configuration(child)
@@ -269,20 +280,23 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         except (pipe_messages.InvalidPipeMessageError, StorageError) as error:
             return f"sent invalid data: {error}", False
         finally:
-            self._child = self._reports = None
+            self._child = None
+            self._reports = None
             if self._snapshot_task is not None:
                 self._snapshot_task.cancel()
-            self._ended = "has ended" if reports.failed is None else f"cannot work: {reports.failed.reason}"
+            self._exit_reason = "has ended" if reports.failed is None else f"cannot work: {reports.failed.reason}"
             self._requests.fail_all("the raft process has ended")
             self._notify_status(None)
             await child.stop()
-        return self._ended, reports.failed is not None and reports.failed.passing
+        return self._exit_reason, reports.failed is not None and reports.failed.passing
 
     async def _send_configuration(self, child: RaftChildProcess) -> None:
-        it = self._voter
+        voter = self._voter
         founded = self._base is not None
-        paths = str(it.key_path.absolute()), str(it.store.absolute())
-        child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
+        paths = str(voter.key_path.absolute()), str(voter.store.absolute())
+        child.send(
+            pipe_messages.StartRaft(voter.cluster_id, voter.node, *paths, voter.voters, voter.profile, founded=founded)
+        )
         if self._base is not None:
             version, dump = self._base
             snapshot = await asyncio.to_thread(dump)
@@ -323,15 +337,16 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             case _:
                 assert_never(message)
 
-    async def _apply_committed(self, applied: effects.PayloadsCommitted) -> None:
-        """Apply the payloads that are not applied yet; other tasks get their turn in between."""
+    async def _apply_committed(self, committed: effects.PayloadsCommitted) -> None:
+        """Apply the payloads that are not applied yet. Other tasks get their turn in between."""
         read_back = self._read_back if self._reading_back else None
-        for version, payload in enumerate(applied.bodies, applied.version):
+        for version, payload in enumerate(committed.bodies, committed.version):
             if version <= self._version:
                 continue
             if version != self._version + 1:
                 raise pipe_messages.InvalidPipeMessageError(f"version {version} after {self._version}")
-            self._requests.resolve_proposal(payload, self._apply(payload[TAG_BYTES:], read_back))
+            result = self._apply(payload[TAG_BYTES:], read_back)
+            self._requests.resolve_proposal(payload, result)
             if version % APPLY_BATCH == 0:
                 self._wake_waiters()
                 await asyncio.sleep(0)
@@ -354,7 +369,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         if status.leader is None and (reports.status is None or reports.status.leader is not None):
             reports.leaderless_s = asyncio.get_running_loop().time()
         reports.status = status
-        self._ended = ""
+        self._exit_reason = ""
         self._reading_back = False
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
@@ -366,7 +381,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             listener(status)
 
     def _start_snapshot(self, version: int) -> None:
-        """Make a snapshot if the state is still at this version; older states are not kept."""
+        """Make a snapshot if the state is still at this version. Older states are not kept."""
         child = self._child
         assert child is not None
         if version != self._version or (self._snapshot_task is not None and not self._snapshot_task.done()):
@@ -388,5 +403,6 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             )
             child.send(pipe_messages.SnapshotUnavailable(version))
             return
+
         for part in pipe_messages.split_snapshot(pipe_messages.RequestedSnapshotChunk, version, snapshot):
             await child.send_and_drain(part)

@@ -1,8 +1,12 @@
 """The responses of a voter to nodes that follow its state, as msgpack: records, or a part of a snapshot. Pure.
 
-A response is a list: 1, the version of the first record, the records; or 2, the version of the snapshot, its total size
-in bytes, the offset of this part, the part; or 3 and one of these compressed with zlib, for non-voters that request it.
-Invalid or too large data raises ValueError.
+A response is one of these lists:
+
+    [RECORDS, version of the first record, records]
+    [SNAPSHOT, version of the snapshot, its total size in bytes, offset of this part, the part]
+    [COMPRESSED, one of the above compressed with zlib]      only for non-voters that request it
+
+Invalid or oversized data raises ValueError.
 """
 
 import zlib
@@ -12,11 +16,11 @@ import msgpack
 
 from managers.log.log_format import RECORD_BYTES_MAX, SNAPSHOT_BYTES_MAX
 
-CONTENT_BYTES_MAX = 4 << 20  # of records, or of a part of a snapshot
-SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # for one record beyond the limit, and the encoding
+CONTENT_BYTES_MAX = 4 << 20  # size limit of the records, or the snapshot part, in one response
+SPARE_BYTES = RECORD_BYTES_MAX + (64 << 10)  # room for one record beyond the limit, and for the encoding
 RESPONSE_BYTES_MAX = CONTENT_BYTES_MAX + SPARE_BYTES  # longest response that a non-voter accepts
 STATE_BYTES_MAX = SNAPSHOT_BYTES_MAX
-RECORDS_MAX = 100_000  # in a response: the smallest record has some bytes
+RECORDS_MAX = 100_000  # most records in one response
 VERSION_MAX = (1 << 62) - 1
 RECORDS = 1
 SNAPSHOT = 2
@@ -25,7 +29,7 @@ COMPRESSED = 3
 
 @dataclass(frozen=True, slots=True)
 class RecordBatch:
-    """Records in their order; none if nothing is new."""
+    """Consecutive log records. The batch is empty if nothing is new."""
 
     first: int  # version of the first record, or of the next one when there are none
     payloads: tuple[bytes, ...]
@@ -49,8 +53,9 @@ def encode_response(response: RecordBatch | WatchSnapshotChunk) -> bytes:
 
 
 def compress_response(content: bytes) -> bytes:
-    """An encoded response compressed, unless that is longer."""
-    return min(content, bytes(msgpack.packb([COMPRESSED, zlib.compress(content)])), key=len)
+    """Compress an encoded response, unless that would make it longer."""
+    compressed = bytes(msgpack.packb([COMPRESSED, zlib.compress(content)]))
+    return min(content, compressed, key=len)
 
 
 def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
@@ -59,17 +64,20 @@ def decode_response(content: bytes) -> RecordBatch | WatchSnapshotChunk:
         raise ValueError("the voter's response exceeds the size limit")
     fields = msgpack.unpackb(content, strict_map_key=True)
     match fields:
-        case [3, bytes() as compressed]:
+        case [kind, bytes() as compressed] if kind == COMPRESSED:
             fields = msgpack.unpackb(_decompress(compressed), strict_map_key=True)
+
     match fields:
-        case [1, first, list() as payloads] if len(payloads) <= RECORDS_MAX:
-            return RecordBatch(_expect_uint(first), tuple(_expect_bytes(it, RECORD_BYTES_MAX) for it in payloads))
-        case [2, version, total, offset, chunk]:
+        case [kind, first, list() as payloads] if kind == RECORDS and len(payloads) <= RECORDS_MAX:
+            return RecordBatch(
+                _expect_uint(first), tuple(_expect_bytes(payload, RECORD_BYTES_MAX) for payload in payloads)
+            )
+        case [kind, version, total, offset, chunk] if kind == SNAPSHOT:
             position = _expect_uint(version), _expect_uint(total), _expect_uint(offset)
-            found = WatchSnapshotChunk(*position, _expect_bytes(chunk, CONTENT_BYTES_MAX))
-            if found.total > STATE_BYTES_MAX or found.offset + len(found.content) > found.total:
+            part = WatchSnapshotChunk(*position, _expect_bytes(chunk, CONTENT_BYTES_MAX))
+            if part.total > STATE_BYTES_MAX or part.offset + len(part.content) > part.total:
                 raise ValueError("invalid response: the snapshot is too large, or a part extends past its end")
-            return found
+            return part
         case _:
             raise ValueError("invalid response: it contains neither log records nor a snapshot")
 

@@ -44,15 +44,15 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 
 COMMAND_BYTES_MAX = 1 << 20
 RESULT_BYTES_MAX = 1 << 20
-TRY_S = 10.0  # for one voter to add a command to the log
-WAITING_MAX = 1024  # proposals at once
-APPLY_BATCH = 64  # records, before others have a turn on the loop
+TRY_S = 10.0  # how long one voter may take to add a command to the log
+WAITING_MAX = 1024  # most proposals that may wait at once
+APPLY_BATCH = 64  # records applied before other tasks get a turn on the event loop
 FORBIDDEN = 403  # HTTP status for a command that this node has no right to
 BUSY = "busy"  # error code of a voter that has too much to do
 SILENT_S = 10.0  # time without a response from any voter before `write_problem` reports it
-NAMED_MAX = 8  # voters named in an error message
-COPY_S = 60.0  # at least, between two copies: so much of the latest decisions may be lost with the voters
-COPY_BYTES_PER_S = 50_000  # at most, on average: a state of 10 MB is copied every 200 s, and costs 4 GB a day
+NAMED_MAX = 8  # most voters that an error message names
+COPY_S = 60.0  # the least time between two copies; decisions since the latest copy are lost if the voters are
+COPY_BYTES_PER_S = 50_000  # limits the average write rate: a state of 10 MB is copied every 200 s, which is 4 GB a day
 
 logger = logging.getLogger(__name__)
 
@@ -63,7 +63,7 @@ class SignedRequestSender(Protocol):
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
-        """Return the response; CallError when there is none."""
+        """Send a request to a node and return the response body. Raises CallError if that fails."""
 
 
 class ProposeResponse(StateRecord):
@@ -77,16 +77,16 @@ class ProposeResponse(StateRecord):
 class NonVoterTiming:
     """Timeouts and intervals in seconds."""
 
-    wait_s: float = 15.0  # of a long poll without updates
-    first_wait_s: float = 2.0  # the same at a voter that may have been locked out, and would never catch up
-    slack_s: float = 5.0  # for its response beyond that
-    snapshot_s: float = 60.0  # for a further part of a snapshot
-    interval_min_s: float = 0.1  # between two requests: a voter accepts 34 calls per second from a node
-    polls_per_s: float = 100.0  # of all non-voters together, as long as each can poll every `interval_max_s`
+    wait_s: float = 15.0  # how long a voter holds a long poll that has no updates
+    first_wait_s: float = 2.0  # the first poll is shorter, because the voter may be locked out and never catch up
+    slack_s: float = 5.0  # extra time for a poll's response to arrive
+    snapshot_s: float = 60.0  # time limit for each further part of a snapshot
+    interval_min_s: float = 0.1  # the least time between polls; a voter accepts 34 calls per second from a node
+    polls_per_s: float = 100.0  # the rate of all non-voters together, as long as each can poll every `interval_max_s`
     interval_max_s: float = 5.0
-    pause_min_s: float = 0.2  # after all voters have failed; doubles
+    pause_min_s: float = 0.2  # the first pause after all voters have failed; it doubles each time
     pause_max_s: float = 5.0
-    startup_s: float = 15.0  # for the first state, or the next part of it
+    startup_s: float = 15.0  # how long to wait for the first state, or for its next part
     # How long the state here is kept while all voters that respond have an older one.
     behind_s: float = 60.0
 
@@ -96,16 +96,16 @@ class NoVoterReachedError(StorageError):
 
     def __init__(self, message: str, codes: frozenset[str] = frozenset()) -> None:
         super().__init__(message)
-        self.codes = codes  # with which voters have refused
+        self.codes = codes  # the error codes with which voters have refused
 
 
 @dataclass(slots=True)
 class _VoterContactState:
     since_s: float  # time of the last response, or of the start, on the loop's clock
     failures: dict[str, str] = field(default_factory=dict)  # why requests have failed since then, by node
-    codes: frozenset[str] = frozenset()  # of those failures
+    codes: frozenset[str] = frozenset()  # the error codes of those failures
     turn: int = 0  # index of the voter to poll
-    voter: str = ""  # that responded last
+    voter: str = ""  # the voter that responded last
     behind_s: float | None = None  # since when all responding voters have an older state
 
 
@@ -124,10 +124,13 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         *,
         schema_min: int = 1,
     ) -> None:
-        """`contacts` are polled while the state names no voter; `chance` returns random numbers from 0 to 1.
+        """Create a replica with an empty state.
 
-        `copy` is the file for a copy of the state; None: there is none. `schema_min` is the state schema that the
-        cluster had in this node's last run.
+        Args:
+            contacts: The nodes to poll while the state names no voter.
+            chance: Returns random numbers from 0 to 1.
+            copy: The file in which to keep a copy of the state, or None to keep no copy.
+            schema_min: The state schema that the cluster had in this node's last run.
         """
         super().__init__(machine)
         self._calls = calls
@@ -137,19 +140,19 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._timing = timing or NonVoterTiming()
         self._copy = copy
         self._schema_min = schema_min
-        self._copied = 0  # version of the copy
+        self._copied_version = 0  # the version of the copy on disk
         self._contact = _VoterContactState(0.0)
         self._tasks = asyncio.TaskGroup()
-        self._working: list[asyncio.Task[None]] = []
+        self._background_tasks: list[asyncio.Task[None]] = []
         self._loaded = asyncio.Event()
         self._serving = False
-        self._waiting = 0
-        self._awaited = 0  # the version that includes the latest command of this node
+        self._waiting_proposals = 0
+        self._awaited_version = 0  # the version that includes the latest command of this node
         self._hurry = asyncio.Event()  # set when that version rises
         self._needs_resync = False
         self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
         self.outdated = RecentDivergences()
-        self._limit: asyncio.Timeout | None = None  # deadline for the first state
+        self._startup_deadline: asyncio.Timeout | None = None  # deadline for the first state
         self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is being polled, and the deadline
 
     # ---- status ----
@@ -161,26 +164,26 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
 
     @property
     def write_problem(self) -> str:
-        """Why the state cannot be written to; "" when no reason is known. For the event loop's thread only."""
+        """Why the state cannot be written to, or "" if no reason is known. Read it only on the event loop's thread."""
         silent_s = asyncio.get_running_loop().time() - self._contact.since_s
         if silent_s < SILENT_S or not self._contact.failures:  # an idle long poll alone takes longer than SILENT_S
             return ""
         failures = [f"{node} ({reason})" for node, reason in self._contact.failures.items()]
-        shown = ", ".join(failures[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
-        return f"no voter has responded for {silent_s:.0f} s: {shown}"
+        details = ", ".join(failures[:NAMED_MAX]) or ", ".join(self.voters[:NAMED_MAX]) or "none is known"
+        return f"no voter has responded for {silent_s:.0f} s: {details}"
 
     @property
     def voters(self) -> tuple[str, ...]:
-        """The nodes to poll: the voters, or else the leader, or else the contacts; never this node."""
-        found = self._state.acting_voters
-        return tuple(it for it in found if it != self._node) or tuple(it for it in self._contacts if it != self._node)
+        """The other nodes to poll: the voters, or else the leader, or else the contacts."""
+        other_voters = tuple(node for node in self._state.acting_voters if node != self._node)
+        return other_voters or tuple(node for node in self._contacts if node != self._node)
 
     # ---- proposals ----
 
     async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
-        """Send a command to a voter; return its result once it is applied here too (managers/state/ports.py).
+        """Send a command to a voter, and return its result once it is applied here too.
 
-        A command that this node has no right to is returned as refused.
+        A command that this node has no right to is returned as refused. managers/state/ports.py lists the errors.
         """
         if not self._serving:
             raise StorageError("this node has stopped receiving the cluster's state from the voters")
@@ -188,29 +191,34 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             raise InvalidArgumentError(
                 f"a command of {len(body)} bytes is too large; the maximum is {COMMAND_BYTES_MAX}"
             )
-        if self._waiting >= WAITING_MAX:
-            raise BusyError(f"{self._waiting} commands are waiting for the voters to respond; try again")
-        self._waiting += 1
+        if self._waiting_proposals >= WAITING_MAX:
+            raise BusyError(f"{self._waiting_proposals} commands are waiting for the voters to respond; try again")
+
+        self._waiting_proposals += 1
         try:
             async with asyncio.timeout(timeout_s):
-                proposed = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
-                self._awaited = proposed.version
+                response = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
+                self._awaited_version = response.version
                 self._hurry.set()
-                while self._version < proposed.version:
-                    await self.changed(proposed.version - 1, timeout_s)
-                return decode_result(proposed.result)
+                while self._version < response.version:
+                    await self.changed(response.version - 1, timeout_s)
+                return decode_result(response.result)
         finally:
-            self._waiting -= 1
+            self._waiting_proposals -= 1
 
     async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
-        """Send a command to each voter until one accepts it; BusyError if all are busy, else StorageError."""
+        """Send a command to one voter after the other, until one accepts it.
+
+        If none does, raises BusyError if all were busy, and otherwise StorageError.
+        """
         loop = asyncio.get_running_loop()
         voters = self.voters
         turn = self._contact.turn
         if not voters:
             raise StorageError("no voter is known")
+
         failures: list[str] = []
-        busy = 0
+        busy_voters = 0
         for offset in range(len(voters)):
             voter = voters[(turn + offset) % len(voters)]
             left_s = max(0.0, min(TRY_S, end_s - loop.time()))
@@ -218,16 +226,18 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
                 return await self._propose_to(voter, body, left_s)
             except CallRefusedError as error:
                 if error.status == FORBIDDEN:
-                    refused = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
-                    return ProposeResponse(result=refused, version=0)
-                busy += error.code == BUSY
+                    refusal = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
+                    return ProposeResponse(result=refusal, version=0)
+                if error.code == BUSY:
+                    busy_voters += 1
                 failures.append(str(error))
             except CallError as error:
                 failures.append(str(error))
             except ValidationError:
                 failures.append(f"{voter}: its response is not a valid result")
+
         text = f"no voter confirmed the command: {'; '.join(failures[:NAMED_MAX])}"
-        raise BusyError(text) if busy == len(failures) else StorageError(text)
+        raise BusyError(text) if busy_voters == len(failures) else StorageError(text)
 
     async def _propose_to(self, voter: str, body: bytes, left_s: float) -> ProposeResponse:
         path = f"/cluster/propose?version={self._version}"
@@ -235,12 +245,15 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         return ProposeResponse.model_validate_json(content)
 
     def leave_voter(self, node: str) -> None:
-        """Poll another voter if `node` is the one being polled: it is not responding to others.
+        """Stop polling `node`, because other calls to it have failed, and turn to the next voter.
 
-        A voter without updates is silent for `wait_s` anyhow, so one that has vanished would be noticed late.
+        A voter without updates is silent for `wait_s` anyway, so the poll itself would be late to notice a failure.
         """
-        if self._poll is not None and self._poll[0] == node and not self._poll[1].expired():
-            self._poll[1].reschedule(asyncio.get_running_loop().time())
+        if self._poll is None:
+            return
+        polled_voter, deadline = self._poll
+        if polled_voter == node and not deadline.expired():
+            deadline.reschedule(asyncio.get_running_loop().time())
 
     def renew(self) -> None:
         """Reload the state with the next request, because it differs from that of the voters."""
@@ -250,66 +263,71 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
     # ---- start and end ----
 
     async def __aenter__(self) -> Self:
-        """Load the state from a voter; NoVoterReachedError when none sends it in time."""
+        """Load the state from a voter.
+
+        Raises NoVoterReachedError when none sends it in time.
+        """
         await self._tasks.__aenter__()
         self._contact.since_s = asyncio.get_running_loop().time()
-        self._working = [self._tasks.create_task(self._replicate_loop(), name="watch")]
+        self._background_tasks = [self._tasks.create_task(self._replicate_loop(), name="watch")]
         try:
-            async with asyncio.timeout(self._timing.startup_s) as self._limit:
+            async with asyncio.timeout(self._timing.startup_s) as self._startup_deadline:
                 await self._loaded.wait()
         except BaseException as error:
-            self._working[0].cancel()
+            self._background_tasks[0].cancel()
             await exit_task_group(self._tasks, None)
             if isinstance(error, TimeoutError):
                 failures = "; ".join(f"{node}: {reason}" for node, reason in self._contact.failures.items())
                 text = f"no voter is sending the cluster's state: {failures or 'nobody is known'}"
                 raise NoVoterReachedError(text, self._contact.codes) from None
             raise
+
         self._serving = True
         if self._copy is not None:
-            self._working.append(self._tasks.create_task(self._save_copy_loop(self._copy), name="copy"))
+            self._background_tasks.append(self._tasks.create_task(self._save_copy_loop(self._copy), name="copy"))
         return self
 
     async def __aexit__(
         self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
     ) -> None:
         self._serving = False
-        for task in self._working:
+        for task in self._background_tasks:
             task.cancel()
         await exit_task_group(self._tasks, error)
 
     # ---- replication ----
 
     async def _replicate_loop(self) -> None:
-        """Follow one voter until it fails, then the next; runs until cancelled."""
+        """Follow one voter until it fails, then the next. Runs until cancelled."""
         loop = asyncio.get_running_loop()
         timing = self._timing
         pause_s = timing.pause_min_s
-        failed = 0
+        failed_polls = 0
         while True:
             voters = self.voters
-            if failed >= max(1, len(voters)):
+            if failed_polls >= max(1, len(voters)):
                 await asyncio.sleep(pause_s * (0.5 + self._random()))
                 pause_s = backoff_s(pause_s, 1, timing.pause_max_s)
-                failed = 0
+                failed_polls = 0
                 continue
             if not voters:
-                failed = 1
+                failed_polls = 1
                 continue
+
             voter = voters[self._contact.turn % len(voters)]
             polled_s = loop.time()
             if self._should_avoid_polling_leader(voter):
                 self._contact.turn += 1
             elif await self._poll_voter(voter):
                 pause_s = timing.pause_min_s
-                failed = 0
+                failed_polls = 0
                 await self._wait_for_next_poll(polled_s)
             else:
                 self._contact.turn += 1
-                failed += 1
+                failed_polls += 1
 
     def _should_avoid_polling_leader(self, voter: str) -> bool:
-        """Whether to turn to the next voter: in a large cluster each non-voter leaves a new leader once."""
+        """Return whether to skip this voter because it leads a large cluster. A leader is skipped once per epoch."""
         leadership = self._state.roles.get(LEADER)
         if leadership is None or leadership.node != voter or self._offloaded_epoch == self._state.epoch:
             return False
@@ -323,22 +341,23 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         time = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, polled_s + timing.interval_min_s - time()))
         due_s = polled_s + min(timing.interval_max_s, len(self._state.members) / timing.polls_per_s)
-        if time() < due_s and self._version >= self._awaited:
+        if time() < due_s and self._version >= self._awaited_version:
             self._hurry.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(due_s):
                     await self._hurry.wait()
 
     async def _poll_voter(self, voter: str) -> bool:
-        """Request updates from a voter and apply them; False when that fails."""
+        """Request updates from a voter and apply them. Returns False when that fails."""
         timing = self._timing
         since = 0 if self._needs_resync else self._version
         is_untested = voter != self._contact.voter and self._state.schema_version == SCHEMA_NEWEST
         wait_s = min(timing.wait_s, timing.first_wait_s) if is_untested else timing.wait_s
-        path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied}"
+        path = f"/cluster/watch?since={since}&wait={wait_s:.0f}&copied={self._copied_version}"
+
         try:
-            async with asyncio.timeout(None) as limit:
-                self._poll = voter, limit
+            async with asyncio.timeout(None) as deadline:
+                self._poll = voter, deadline
                 try:
                     response = await self._fetch_updates(voter, path, timing.wait_s + timing.slack_s)
                 finally:
@@ -355,8 +374,11 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         except TimeoutError:  # by `leave_voter`
             self._record_failure(voter, "it is not responding")
             return False
+
         # Contacts are polled in order, since voters come first among them. Then non-voters spread over the voters.
-        turn = self._contact.turn + (0 if self._loaded.is_set() else int(self._random() * len(self.voters)))
+        turn = self._contact.turn
+        if not self._loaded.is_set():
+            turn += int(self._random() * len(self.voters))
         self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
         if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
             self._contact.turn += 1  # a voter that was locked out by a finalization never has updates
@@ -374,7 +396,10 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._contact.failures[voter] = reason
 
     async def _apply_records(self, batch: RecordBatch) -> None:
-        """Apply records; other tasks get their turn in between. ValueError unless they continue the state here."""
+        """Apply records, and let other tasks run in between.
+
+        Raises ValueError unless the first record follows this node's version.
+        """
         if batch.first != self._version + 1:
             raise ValueError(
                 f"received records starting at version {batch.first}, but this node is at version {self._version}"
@@ -388,9 +413,13 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             self._wake_waiters()
 
     async def _download_snapshot(self, voter: str, chunk: WatchSnapshotChunk) -> None:
-        """Fetch and load the rest of a snapshot; ValueError if older than the state here, unless `_must_roll_back`."""
+        """Fetch the rest of a snapshot, and load it as the new state.
+
+        Raises ValueError if it is malformed, or is older than the state here while no resync or rollback is due.
+        """
         if chunk.version < self._version and not (self._needs_resync or self._must_roll_back()):
             raise ValueError(f"its state is at version {chunk.version}, older than this node's version {self._version}")
+
         content = bytearray()
         version = chunk.version
         total = chunk.total
@@ -398,8 +427,12 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             if (chunk.version, chunk.total, chunk.offset) != (version, total, len(content)) or total > STATE_BYTES_MAX:
                 raise ValueError("it sent snapshot parts that do not fit together")
             content += chunk.content
-            if self._limit is not None and not self._loaded.is_set() and not self._limit.expired():
-                self._limit.reschedule(asyncio.get_running_loop().time() + self._timing.startup_s)
+            if (
+                self._startup_deadline is not None
+                and not self._loaded.is_set()
+                and not self._startup_deadline.expired()
+            ):
+                self._startup_deadline.reschedule(asyncio.get_running_loop().time() + self._timing.startup_s)
             if len(content) == total:
                 break
             if not chunk.content:
@@ -409,9 +442,12 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             if not isinstance(response, WatchSnapshotChunk):
                 raise ValueError("the voter no longer has the snapshot")  # noqa: TRY004 - one exception for all that is malformed
             chunk = response
+
         state = await asyncio.to_thread(self._machine.load, bytes(content))
-        if state.schema_version < max(self._schema_min, self._state.schema_version if self._loaded.is_set() else 1):
+        own_schema = self._state.schema_version if self._loaded.is_set() else 1
+        if state.schema_version < max(self._schema_min, own_schema):
             raise ValueError("its state is from before the upgrade was finalized; upgrade RingRift there")
+
         is_resync = self._needs_resync
         self._needs_resync = False
         if version < self._version and not is_resync:
@@ -427,16 +463,16 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._wake_waiters()
 
     async def _save_copy_loop(self, path: Path) -> None:
-        """Copy the state to the disk whenever it has changed and a copy is due; runs until cancelled."""
+        """Copy the state to the disk whenever it has changed and a copy is due. Runs until cancelled."""
         problem = ""
         size = 0
         while True:
             version = self._version
             state = self._state
-            if version != self._copied:
+            if version != self._copied_version:
                 try:
                     size = await asyncio.to_thread(self._write_state_copy, path, version, state)
-                    self._copied = version
+                    self._copied_version = version
                     problem = ""
                 except StorageError as error:
                     if not problem:

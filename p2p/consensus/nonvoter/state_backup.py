@@ -11,7 +11,10 @@ from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounde
 
 
 def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[str, ...]) -> int:
-    """Write a copy durably and return its size in bytes; StorageError if that fails."""
+    """Write a copy durably and return its size in bytes.
+
+    Raises StorageError if that fails.
+    """
     if len(snapshot) > STATE_BYTES_MAX:
         raise StorageError(
             f"{path}: a state of {len(snapshot)} bytes is too large for a copy; the maximum is {STATE_BYTES_MAX}"
@@ -24,7 +27,7 @@ def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[st
 
 
 def read_state_copy(path: Path) -> RaftSnapshot | None:
-    """The copy in a file; None if the file is missing, StorageError if it is damaged."""
+    """Read the copy of the state, or return None if the file is missing. Raises StorageError if it is damaged."""
     if not exists(path):
         return None
     try:

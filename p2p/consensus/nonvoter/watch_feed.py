@@ -30,7 +30,7 @@ class WatchedReplica(Protocol[S_co]):
 
     @property
     def version(self) -> int:
-        """Its version."""
+        """The version of the latest state."""
 
     async def changed(self, version: int, timeout_s: float) -> int:
         """Wait until the version exceeds the given one, at most `timeout_s`."""
@@ -64,7 +64,10 @@ class WatchFeed(Generic[S]):
     def __init__(
         self, replica: WatchedReplica[S], dump: Callable[[S], bytes], settings: WatchFeedLimits | None = None
     ) -> None:
-        """`dump` makes a snapshot of a state; it runs in a thread."""
+        """Begin to collect the replica's records.
+
+        `dump` makes a snapshot of a state; it runs in a thread.
+        """
         self._replica = replica
         self._serialize = dump
         self._settings = settings or WatchFeedLimits()
@@ -79,17 +82,26 @@ class WatchFeed(Generic[S]):
         replica.on_record(self._append_record)
 
     async def answer(self, wanted: WatchRequest) -> bytes:
-        """Respond to a non-voter; BusyError when too many wait already."""
-        if wanted.snapshot is not None and (content := self._snapshots.get(wanted.snapshot[0])) is not None:
-            return self._encode_chunk(wanted.snapshot[0], content, wanted.snapshot[1])
+        """Respond to a non-voter.
+
+        Raises BusyError when too many wait already.
+        """
+        if wanted.snapshot is not None:
+            version, offset = wanted.snapshot
+            if version in self._snapshots:
+                return self._encode_chunk(version, self._snapshots[version], offset)
+
         if self.waiters >= self._settings.waiters_max:
             raise BusyError(f"{self.waiters} nodes are already following this voter; ask another voter")
         self.waiters += 1
         try:
             if wanted.since and wanted.since >= self._replica.version:
                 # A non-voter that comes from another voter may be ahead of this one, which gets time to catch up.
-                ahead = wanted.since > self._replica.version
-                await self._replica.changed(wanted.since - ahead, wanted.wait_s)
+                is_ahead = wanted.since > self._replica.version
+                version_to_exceed = wanted.since - 1 if is_ahead else wanted.since
+                await self._replica.changed(version_to_exceed, wanted.wait_s)
+
+            # Send the missing records if all of them are still kept, and otherwise a snapshot.
             self._clear_records_on_gap()
             if (
                 wanted.since
@@ -97,7 +109,8 @@ class WatchFeed(Generic[S]):
                 and wanted.since <= self._last_version
             ):
                 return self._encode_records_since(wanted.since)
-            return self._encode_chunk(*await self._get_snapshot(), 0)
+            version, snapshot = await self._get_snapshot()
+            return self._encode_chunk(version, snapshot, offset=0)
         finally:
             self.waiters -= 1
 
@@ -108,10 +121,12 @@ class WatchFeed(Generic[S]):
 
     def _clear_records_on_gap(self, version: int | None = None) -> None:
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
-        if (here := self._replica.version if version is None else version) != self._last_version:
+        if version is None:
+            version = self._replica.version
+        if version != self._last_version:
             self._records.clear()
             self._bytes = 0
-            self._last_version = here
+            self._last_version = version
 
     def _append_record(self, version: int, payload: bytes) -> None:
         self._clear_records_on_gap(version - 1)
@@ -122,12 +137,13 @@ class WatchFeed(Generic[S]):
             self._bytes -= len(self._records.popleft())
 
     def _encode_records_since(self, since: int) -> bytes:
-        """Return the records after a version, as many as fit; the encoded response is kept for equal requests."""
+        """Return the records after a version, as many as fit. The encoded response is kept for equal requests."""
         if self._frames_version != self._last_version:
             self._frames.clear()
             self._frames_version = self._last_version
-        if (known := self._frames.get(since)) is not None:
-            return known
+        if (cached_frame := self._frames.get(since)) is not None:
+            return cached_frame
+
         payloads: list[bytes] = []
         size = 0
         for payload in islice(self._records, since + 1 - self._oldest_retained_version, None):
@@ -135,18 +151,21 @@ class WatchFeed(Generic[S]):
             if payloads and size > self._settings.response_bytes_max:
                 break
             payloads.append(payload)
-        frame = self._frames[since] = encode_response(RecordBatch(since + 1, tuple(payloads)))
+
+        frame = encode_response(RecordBatch(since + 1, tuple(payloads)))
+        self._frames[since] = frame
         while len(self._frames) > FRAMES_MAX:
             self._frames.popitem(last=False)
         return frame
 
     async def _get_snapshot(self) -> tuple[int, bytes]:
-        """Return a snapshot that the kept records continue; one is made at a time."""
+        """Return the version and content of a snapshot that the kept records continue. Only one is made at a time."""
         async with self._snapshot_lock:
             if self._snapshots:
                 version = next(reversed(self._snapshots))
                 if self._oldest_retained_version <= version + 1 and version <= self._replica.version:
                     return version, self._snapshots[version]
+
             version = self._replica.version
             state = self._replica.state
             content = await asyncio.to_thread(self._serialize, state)

@@ -24,7 +24,7 @@ class SendToPeer:
 class PayloadsCommitted:
     """Committed payloads in log order. They never change, and only `RaftNode.tick_with_full_replay` repeats them."""
 
-    version: int  # of the first payload: the number of payloads applied in this cluster up to and including it
+    version: int  # the first payload's version: the number of payloads in this cluster up to and including it
     bodies: tuple[bytes, ...]
 
 
@@ -34,7 +34,7 @@ class SnapshotInstalled:
 
     version: int  # number of payloads applied to reach this state
     content: bytes
-    rolls_back: bool = False  # a leader sent it: a state of a higher version that was applied before does not count
+    rolls_back: bool = False  # a leader sent the snapshot, so it replaces even a state of a higher version
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class ProposalFailed:
     If `maybe` is true, a later `PayloadsCommitted` may still contain the payload; otherwise none ever will.
     """
 
-    number: int  # as passed to `RaftNode.propose`
+    number: int  # the number that was passed to `RaftNode.propose`
     reason: str
     maybe: bool
 
@@ -80,7 +80,7 @@ class DivergenceKind(StrEnum):
 class VoterDiverged:
     """The log of a voter is not the group's, because a folder was restored from an old copy or a leader is faulty.
 
-    The leader reports it of its followers, and a voter that is overruled or refuses of itself.
+    A leader reports this about its followers. A voter that is overruled or refuses a truncation reports itself.
     """
 
     node: str

@@ -17,8 +17,9 @@ from dataclasses import dataclass, field
 
 from p2p.consensus.raft.messages import PreVote, PreVoteResponse
 
-VOTE_HOLD_S = 10.0  # for the other voters to start too, after a power cut for example
-SKIPPED_TERMS = 10_000  # that are left out then: more than there are elections while a copy is of any use
+VOTE_HOLD_S = 10.0  # how long to wait for the other voters to start too, for example after a power cut
+# Terms skipped when the hold expires: more than there are elections while a backup is of any use.
+SKIPPED_TERMS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +45,10 @@ class PreVoteTracker:
     """The pre-vote rounds of one voter."""
 
     def __init__(self, node: str, first_round: int, now: float, timeout_s: float) -> None:
-        """`first_round` is random, so that responses to an earlier process of this node do not count.
+        """Create a tracker without an open round.
 
-        The node grants pre-votes only when it has had no leader for `timeout_s`; its start counts as contact with one.
+        `first_round` is random, so that responses to an earlier process of this node do not count. The node grants
+        pre-votes only when it has had no leader for `timeout_s`; its start counts as contact with one.
         """
         self._node = node
         self._number = first_round
@@ -55,7 +57,7 @@ class PreVoteTracker:
         self._round: _PreVoteRound | None = None
 
     def record_leader_contact(self, now: float) -> None:
-        """Record contact with the leader; this ends the current round."""
+        """Record contact with the leader. This ends the current round."""
         self._leader_at = now
         self._round = None
 
@@ -66,7 +68,7 @@ class PreVoteTracker:
         return PreVote(self._number, end.index, end.term)
 
     def handle_request(self, request: PreVote, end: LogEnd, term: int, *, leads: bool, now: float) -> PreVoteResponse:
-        """Respond to another voter's request; `end`, `term` and `leads` describe this node."""
+        """Respond to another voter's request. `end`, `term` and `leads` describe this node."""
         has_live_leader = leads or now - self._leader_at < self.timeout_s
         granted = not has_live_leader and LogEnd(request.last_term, request.last_index).is_as_up_to_date(end)
         return PreVoteResponse(request.round, term, granted)
@@ -78,23 +80,23 @@ class PreVoteTracker:
             self._round.term = max(self._round.term, response.term)
 
     def pop_winning_term(self, voters: Collection[str]) -> int | None:
-        """Return the highest term of the majority that granted the round, once; None while there is no majority."""
-        found = self._round
-        if found is None or len(found.granted & set(voters)) <= len(voters) / 2:
+        """End the round if a majority has granted it, and return their highest term. Otherwise return None."""
+        current_round = self._round
+        if current_round is None or len(current_round.granted & set(voters)) <= len(voters) / 2:
             return None
         self._round = None
-        return found.term
+        return current_round.term
 
 
 class StartupVoteHold:
     """Restricts the votes of a voter until its log is known to be complete."""
 
     def __init__(self, node: str, term: int, now: Callable[[], float]) -> None:
-        """`term` is the one that the voter remembers."""
+        """Begin the hold. `term` is the latest term that the voter remembers."""
         self._node = node
         self._now = now
         self._until: float | None = now() + VOTE_HOLD_S
-        self._ends: dict[str, LogEnd] = {}  # of the logs of other voters, as reported since this one started
+        self._ends: dict[str, LogEnd] = {}  # where other voters' logs end, as reported since this voter started
         self._later_term = term + SKIPPED_TERMS
 
     @property
@@ -103,7 +105,7 @@ class StartupVoteHold:
         return self._until is not None
 
     def release(self) -> None:
-        """A leader's message has matched the log, which now has everything."""
+        """End the hold, because the log is known to be complete."""
         self._until = None
 
     def record_peer_log_end(self, peer: str, end: LogEnd) -> None:
@@ -112,12 +114,16 @@ class StartupVoteHold:
             self._ends[peer] = end
 
     def allows_vote(self, end: LogEnd, voters: Collection[str]) -> bool:
-        """Return whether to vote for a voter whose log ends there, which may be this one."""
+        """Return whether this voter may vote for a candidate, possibly itself, whose log ends at `end`."""
         if self._until is None or self._now() >= self._until:
             return True
         others = set(voters) - {self._node}
-        return others <= self._ends.keys() and all(end.is_as_up_to_date(self._ends[it]) for it in others)
+        return others <= self._ends.keys() and all(end.is_as_up_to_date(self._ends[voter]) for voter in others)
 
     def min_safe_term(self, term: int) -> int:
-        """Return the term that an election must exceed if `term` would do for a voter that has forgotten nothing."""
+        """Return the term that an election must exceed.
+
+        This is `term`, unless the hold has expired without being released. The voter may then have forgotten votes, so
+        it skips the terms in which it could have given them.
+        """
         return term if self._until is None or self._now() < self._until else max(term, self._later_term)

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 
 from p2p.consensus.raft.messages import AppendEntries, IdleHeartbeat
 
-RESPONSE_S = 0.3  # without a response for longer, a follower gets every heartbeat again
+RESPONSE_S = 0.3  # a follower that takes longer to respond gets every heartbeat again
 
 
 @dataclass(slots=True)
 class _FollowerState:
-    is_old: bool  # of an older release
+    is_old: bool  # whether it runs an older release
     latest: AppendEntries | None = None  # the last message to it
     sent_at: float = 0.0
     unacked_since: float | None = None
@@ -26,7 +26,10 @@ class HeartbeatPacer:
     """The heartbeats of one voter while it leads."""
 
     def __init__(self, idle_s: float) -> None:
-        """`idle_s` is the time between two heartbeats of an idle leader."""
+        """Begin without followers.
+
+        `idle_s` is the time between two heartbeats of an idle leader.
+        """
         self._idle_s = idle_s
         self._followers: dict[str, _FollowerState] = {}
 
@@ -46,27 +49,28 @@ class HeartbeatPacer:
     def throttle_heartbeat(
         self, peer: str, message: AppendEntries, voters: Collection[str], now: float
     ) -> AppendEntries | IdleHeartbeat | None:
-        """Return what to send to a follower instead of `message`; None: nothing now."""
+        """Return the message to send to a follower in place of `message`, or None to send nothing now."""
         follower = self._followers[peer]
-        found: AppendEntries | IdleHeartbeat = message
+        outgoing: AppendEntries | IdleHeartbeat = message
         if not message.entries and self._is_group_idle(message, voters, now):
-            group = [it for name, it in self._followers.items() if name in voters]
-            waited_longest = min(group, key=lambda it: it.sent_at)
-            if follower is not waited_longest or now - max(it.sent_at for it in group) < self._idle_s:
+            group = [other for name, other in self._followers.items() if name in voters]
+            waited_longest = min(group, key=lambda other: other.sent_at)
+            if follower is not waited_longest or now - max(other.sent_at for other in group) < self._idle_s:
                 return None
-            found = IdleHeartbeat(message.term, message.commit_index, message.previous_index, message.previous_term)
+            outgoing = IdleHeartbeat(message.term, message.commit_index, message.previous_index, message.previous_term)
+
         follower.latest = message
         follower.sent_at = now
         if follower.unacked_since is None:
             follower.unacked_since = now
-        return found
+        return outgoing
 
     def _is_group_idle(self, message: AppendEntries, voters: Collection[str], now: float) -> bool:
         """Return whether every connected voter has already received this same heartbeat and is responding."""
         return all(
-            not it.is_old
-            and it.latest == message
-            and (it.unacked_since is None or now - it.unacked_since <= RESPONSE_S)
-            for name, it in self._followers.items()
+            not follower.is_old
+            and follower.latest == message
+            and (follower.unacked_since is None or now - follower.unacked_since <= RESPONSE_S)
+            for name, follower in self._followers.items()
             if name in voters
         )

@@ -13,12 +13,17 @@ import msgpack
 from ringrift_core.errors import InvariantError
 
 LogEntry = tuple[bytes, int, int]  # command, index, term
-PAYLOADS, NO_OP, MEMBERSHIP = b"\x00", b"\x01", b"\x02"  # as in pysyncobj.syncobj._COMMAND_TYPE
+
+# The type bytes of commands, as in pysyncobj.syncobj._COMMAND_TYPE.
+PAYLOADS = b"\x00"
+NO_OP = b"\x01"
+MEMBERSHIP = b"\x02"
+
 TAG_BYTES = 16  # a payload is the tag of its proposer, followed by a command of the cluster's state
 PAYLOAD_BYTES_MAX = (1 << 20) + TAG_BYTES
 ENTRY_BYTES_MAX = 4 << 20
 INTEGER_MAX = (1 << 63) - 1
-NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # as NODE_NAME in config, whose import would load pydantic
+NODE = re.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")  # repeats NODE_NAME, whose import would load pydantic
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +32,16 @@ class MembershipChange:
 
     adds: bool
     node: str
+
+
+def entry_index(entry: LogEntry) -> int:
+    """Return the index of a log entry."""
+    return entry[1]
+
+
+def entry_term(entry: LogEntry) -> int:
+    """Return the term of a log entry."""
+    return entry[2]
 
 
 def pack_msgpack(value: object) -> bytes:
@@ -45,7 +60,7 @@ def encode_payloads(payloads: Sequence[bytes]) -> bytes:
 
 
 def decode_payloads(command: bytes) -> tuple[bytes, ...]:
-    """Return the payloads that a command carries; none for other commands."""
+    """Return the payloads that a command carries, or an empty tuple for other kinds of command."""
     if not command.startswith(PAYLOADS):
         return ()
     payloads = expect_list(unpack_msgpack(command[1:]))
@@ -55,7 +70,7 @@ def decode_payloads(command: bytes) -> tuple[bytes, ...]:
 
 
 def decode_voter_change(command: bytes) -> MembershipChange | None:
-    """Return the membership change that a command carries; None for other commands."""
+    """Return the membership change that a command carries, or None for other commands."""
     if not command.startswith(MEMBERSHIP):
         return None
     kind, node = expect_list(unpack_msgpack(command[1:]), 2)
@@ -81,20 +96,20 @@ def loads_voter_change(content: bytes) -> object:
 def parse_entry(value: object) -> LogEntry:
     """Check an entry completely, so that no later reader of it can fail."""
     command, index, term = expect_list(value, 3)
-    checked = expect_bytes(command, ENTRY_BYTES_MAX)
-    if not (decode_payloads(checked) or decode_voter_change(checked) or checked == NO_OP):
+    command_bytes = expect_bytes(command, ENTRY_BYTES_MAX)
+    if not (decode_payloads(command_bytes) or decode_voter_change(command_bytes) or command_bytes == NO_OP):
         raise ValueError("an entry has an unknown kind")
-    return checked, expect_uint(index), expect_uint(term)
+    return command_bytes, expect_uint(index), expect_uint(term)
 
 
 def parse_entries(values: object, after: int, term_before: int) -> tuple[LogEntry, ...]:
-    """Check entries: they follow the index `after` without a gap, and their terms never fall."""
-    found = tuple(parse_entry(value) for value in expect_list(values))
-    for offset, (_, index, term) in enumerate(found):
+    """Parse entries, and check that they follow the index `after` without a gap and that their terms never fall."""
+    entries = tuple(parse_entry(value) for value in expect_list(values))
+    for offset, (_, index, term) in enumerate(entries):
         if index != after + 1 + offset or term < term_before:
             raise ValueError("the entries are out of order")
         term_before = term
-    return found
+    return entries
 
 
 def expect_list(value: object, length: int | None = None) -> list[object]:
@@ -133,11 +148,11 @@ def expect_node_id(value: object) -> str:
 
 
 def expect_node_ids(values: object) -> tuple[str, ...]:
-    """Check for names of nodes, each once, sorted."""
-    found = [expect_node_id(value) for value in expect_list(values)]
-    if found != sorted(set(found)):
+    """Check for a sorted list of distinct node names."""
+    nodes = [expect_node_id(value) for value in expect_list(values)]
+    if nodes != sorted(set(nodes)):
         raise ValueError("the node names are out of order or repeated")
-    return tuple(found)
+    return tuple(nodes)
 
 
 def apply_voter_change(voters: Iterable[str], change: MembershipChange) -> frozenset[str]:

@@ -10,6 +10,7 @@ from p2p.consensus.raft.log_codec import (
     ENTRY_BYTES_MAX,
     LogEntry,
     decode_payloads,
+    entry_term,
     expect_bool,
     expect_bytes,
     expect_list,
@@ -20,8 +21,8 @@ from p2p.consensus.raft.log_codec import (
 )
 from ringrift_core.errors import RingriftError
 
-PART_BYTES_MAX = 1 << 20  # of a snapshot, per message
-TAIL_BYTES_MAX = 64 << 20  # of entries, per message: a leader's whole log
+PART_BYTES_MAX = 1 << 20  # size limit of the snapshot part in one message
+TAIL_BYTES_MAX = 64 << 20  # size limit of the entries in one message, which may be a leader's whole log
 
 
 class InvalidMessageError(RingriftError):
@@ -70,7 +71,7 @@ class InstallSnapshot:
 class AppendResponse:
     """A follower's response to a leader: the entry that it needs next."""
 
-    term: int  # of the sender when it responded
+    term: int  # the sender's term when it responded
     next_index: int
     reset: bool  # the logs differ at the leader's `previous_index`: continue at `next_index`
     success: bool  # everything before `next_index` equals the leader's log and is on the disk
@@ -157,7 +158,10 @@ def encode_message(message: RaftMessage) -> bytes:
 
 
 def decode_message(frame: bytes) -> RaftMessage:
-    """Decode a frame; InvalidMessageError when it holds no valid message."""
+    """Decode a frame.
+
+    Raises InvalidMessageError when it holds no valid message.
+    """
     try:
         number, *fields = expect_list(unpack_msgpack(frame))
         return DECODERS[expect_uint(number)](fields)
@@ -166,11 +170,13 @@ def decode_message(frame: bytes) -> RaftMessage:
 
 
 def _decode_append_entries(fields: list[object]) -> AppendEntries:
-    term, commit, index, before, items = expect_list(fields, 5)
-    found = parse_entries(items, expect_uint(index), expect_uint(before))
-    if max((it[2] for it in found), default=expect_uint(before)) > expect_uint(term):
+    term, commit, previous_index, previous_term, items = expect_list(fields, 5)
+    entries = parse_entries(items, expect_uint(previous_index), expect_uint(previous_term))
+    if max((entry_term(entry) for entry in entries), default=expect_uint(previous_term)) > expect_uint(term):
         raise ValueError("an entry has a later term than its leader")
-    return AppendEntries(expect_uint(term), expect_uint(commit), expect_uint(index), expect_uint(before), found)
+    return AppendEntries(
+        expect_uint(term), expect_uint(commit), expect_uint(previous_index), expect_uint(previous_term), entries
+    )
 
 
 def _decode_install_snapshot(fields: list[object]) -> InstallSnapshot:

@@ -9,7 +9,7 @@ from p2p.consensus.raft.effects import ProposalFailed
 from p2p.consensus.raft.log_codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, encode_payloads
 from ringrift_core.errors import InvalidArgumentError
 
-WAITING_MAX = 4096  # proposals without an outcome
+WAITING_MAX = 4096  # most proposals that may be waiting for their outcome
 WAITING_BYTES_MAX = 8 << 20
 OVERHEAD_BYTES = 8  # allowance per payload for its encoding
 ENTRY_CAPACITY_BYTES = ENTRY_BYTES_MAX - 64
@@ -37,15 +37,21 @@ class ProposalBatcher:
     """The pending proposals of one voter."""
 
     def __init__(self, on_failed: Callable[[ProposalFailed], None], no_leader: Callable[[], str]) -> None:
-        """`on_failed` is called for each failed proposal; `no_leader` returns why there is no leader."""
+        """Create an empty queue.
+
+        `on_failed` is called for each failed proposal. `no_leader` returns why there is no leader.
+        """
         self._on_failed = on_failed
         self._no_leader = no_leader
-        self._new: list[QueuedProposal] = []
+        self._queued: list[QueuedProposal] = []
         self._count = 0
         self._bytes = 0
 
     def add(self, number: int, payload: bytes) -> None:
-        """Queue a payload for the next entry; InvalidArgumentError if too large, `ProposalFailed` if too many wait."""
+        """Queue a payload for the next entry, or report `ProposalFailed` if too many are waiting.
+
+        Raises InvalidArgumentError if the payload is too large.
+        """
         if len(payload) > PAYLOAD_BYTES_MAX:
             raise InvalidArgumentError(
                 f"a command of {len(payload)} bytes is too large; the maximum is {PAYLOAD_BYTES_MAX}"
@@ -54,7 +60,7 @@ class ProposalBatcher:
             reason = f"{self._count} commands are waiting for a response; try again"
             self._on_failed(ProposalFailed(number, reason, maybe=False))
             return
-        self._new.append(QueuedProposal(number, payload))
+        self._queued.append(QueuedProposal(number, payload))
         self._count += 1
         self._bytes += len(payload)
 
@@ -62,24 +68,24 @@ class ProposalBatcher:
         """Pass the queued payloads to `submit` in as few commands as possible, each with an outcome callback."""
         group: list[QueuedProposal] = []
         free_bytes = ENTRY_CAPACITY_BYTES
-        for proposal in self._new:
+        for proposal in self._queued:
             size = len(proposal.payload) + OVERHEAD_BYTES
             if size > free_bytes:
-                submit(encode_payloads([it.payload for it in group]), self._make_outcome_callback(group))
+                submit(encode_payloads([queued.payload for queued in group]), self._make_outcome_callback(group))
                 group = []
                 free_bytes = ENTRY_CAPACITY_BYTES
             group.append(proposal)
             free_bytes -= size
         if group:
-            submit(encode_payloads([it.payload for it in group]), self._make_outcome_callback(group))
-        self._new = []
+            submit(encode_payloads([queued.payload for queued in group]), self._make_outcome_callback(group))
+        self._queued = []
 
     def reject_queued(self, reason: str) -> None:
         """Refuse all payloads that were not passed to `submit_batches` yet."""
-        self._release_capacity(self._new)
-        for proposal in self._new:
+        self._release_capacity(self._queued)
+        for proposal in self._queued:
             self._on_failed(ProposalFailed(proposal.number, reason, maybe=False))
-        self._new = []
+        self._queued = []
 
     def _make_outcome_callback(self, group: Sequence[QueuedProposal]) -> OnOutcome:
         def on_outcome(_result: object, error: int) -> None:
@@ -97,4 +103,4 @@ class ProposalBatcher:
 
     def _release_capacity(self, group: Sequence[QueuedProposal]) -> None:
         self._count -= len(group)
-        self._bytes -= sum(len(it.payload) for it in group)
+        self._bytes -= sum(len(proposal.payload) for proposal in group)

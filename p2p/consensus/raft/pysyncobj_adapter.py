@@ -16,6 +16,7 @@ from pysyncobj.transport import Transport
 from p2p.consensus.raft import pysyncobj_conversion, pysyncobj_patch
 from p2p.consensus.raft.effects import RaftRole
 from p2p.consensus.raft.election_guards import LogEnd
+from p2p.consensus.raft.log_codec import entry_index, entry_term
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.messages import TAIL_BYTES_MAX, AppendEntries, RaftMessage
 from p2p.consensus.raft.snapshot_serializer import PART_BYTES, SnapshotSerializer
@@ -27,7 +28,8 @@ COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
 REQUEST_NUMBERS = 1 << 48
 NEVER = math.inf
 FOLLOWER = 0  # as in pysyncobj.syncobj._RAFT_STATE
-PAYLOADS_TYPE, MEMBERSHIP_TYPE = 0, 2  # as in pysyncobj.syncobj._COMMAND_TYPE
+PAYLOADS_TYPE = 0  # as in pysyncobj.syncobj._COMMAND_TYPE
+MEMBERSHIP_TYPE = 2
 ROLES = (RaftRole.FOLLOWER, RaftRole.CANDIDATE, RaftRole.LEADER)  # by pysyncobj.syncobj._RAFT_STATE
 OnOutcome = Callable[[object, int], None]  # result, FAIL_REASON
 
@@ -60,6 +62,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         others = [Node(voter) for voter in sorted(voters) if voter != node]
         conf = _build_syncobj_conf(store, serializer, timing)
         super().__init__(Node(node), others, conf, nodeClass=Node, transport=self._links)
+
         self._poller = _NullPoller()
         self._SyncObj__needLoadDumpFile = False  # otherwise PySyncObj looks for a dump file
         self._SyncObj__commandsLocalCounter = int(pysyncobj_patch.random_unit() * REQUEST_NUMBERS)
@@ -81,7 +84,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     @property
     def leader(self) -> str | None:
-        """The leader that this voter follows, or itself while it leads; None when there is none."""
+        """The leader that this voter follows, or itself while it leads, or None when there is none."""
         leader = self._getLeader()
         return None if leader is None else str(leader.id)
 
@@ -103,23 +106,23 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     @property
     def has_applied_own_term(self) -> bool:
-        """Whether an entry of this leader's own term is applied; before that it must not change the voters."""
-        first = self._SyncObj__noopIDx
-        return first is not None and self.applied_index >= first
+        """Whether an entry of this leader's own term is applied. Before that it must not change the voters."""
+        noop_index = self._SyncObj__noopIDx
+        return noop_index is not None and self.applied_index >= noop_index
 
     @property
     def voters(self) -> tuple[str, ...]:
-        """The ids of the voters, sorted; includes this node when it votes."""
+        """The sorted ids of the voters, including this node if it votes."""
         return self._store.voters or tuple(sorted({str(node.id) for node in self.otherNodes | {self.selfNode}}))
 
     @property
     def disconnected_voters(self) -> tuple[str, ...]:
         """Voters that are not connected."""
-        there = {str(node.id) for node in self._SyncObj__connectedNodes} | {str(self.selfNode.id)}
-        return tuple(voter for voter in self.voters if voter not in there)
+        connected = {str(node.id) for node in self._SyncObj__connectedNodes} | {str(self.selfNode.id)}
+        return tuple(voter for voter in self.voters if voter not in connected)
 
     def is_connected(self, peer: str) -> bool:
-        """Whether a peer is connected."""
+        """Return whether a peer is connected."""
         return bool(self.isNodeConnected(Node(peer)))
 
     def mark_connected(self, peer: str) -> None:
@@ -127,13 +130,13 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         self._links._onNodeConnected(Node(peer))  # noqa: SLF001 - for transports to call
 
     def mark_disconnected(self, peer: str) -> None:
-        """Report a peer as disconnected; if it led, the outcome of commands forwarded to it becomes unknown."""
+        """Report a peer as disconnected. If it led, the outcome of commands forwarded to it becomes unknown."""
         self._links._onNodeDisconnected(Node(peer))  # noqa: SLF001
         if self.leader == peer:
             self.forget_leader()
 
     def deliver_message(self, peer: str, message: RaftMessage) -> None:
-        """Pass a message from a connected peer to PySyncObj; the caller has checked that it may count."""
+        """Pass a message from a connected peer to PySyncObj. The caller has checked that it may count."""
         self._links._onMessageReceived(Node(peer), pysyncobj_conversion.to_syncobj_message(message))  # noqa: SLF001
         self.load_voters_from_log()
 
@@ -142,37 +145,42 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
         PySyncObj would remove and add again every entry that a leader repeats.
         """
-        first = self._store[0][1]
-        index = message.previous_index
-        term = message.previous_term
-        new = message.entries
-        known = 0
-        for _, at, of in new:
-            if not (first <= at < first + len(self._store) and self._store[at - first][2] == of):
+        first_index = entry_index(self._store[0])
+        previous_index = message.previous_index
+        previous_term = message.previous_term
+        known_count = 0
+        for _, index, term in message.entries:
+            position = index - first_index
+            if not 0 <= position < len(self._store) or entry_term(self._store[position]) != term:
                 break
-            index = at
-            term = of
-            known = known + 1
-        return AppendEntries(message.term, message.commit_index, index, term, new[known:])
+            previous_index = index
+            previous_term = term
+            known_count += 1
+        new_entries = message.entries[known_count:]
+        return AppendEntries(message.term, message.commit_index, previous_index, previous_term, new_entries)
 
     def conflicts_with_committed(self, message: AppendEntries) -> bool:
-        """Return whether a leader has another entry where one is committed here; `message` is without its known part.
+        """Return whether a leader's entry differs from one that is committed here.
 
-        Raft excludes that, unless a voter has forgotten what it had confirmed.
+        Raft excludes that, unless a voter has forgotten what it had confirmed. Pass the result of
+        `strip_known_entries`.
         """
-        first = self._store[0][1]
-        claimed = [(message.previous_index, message.previous_term), *((it[1], it[2]) for it in message.entries[:1])]
+        first_index = entry_index(self._store[0])
+        leader_entries = [(message.previous_index, message.previous_term)]
+        leader_entries += [(index, term) for _, index, term in message.entries[:1]]
         return not self._store.has_no_snapshot and any(
-            first <= index <= self.raftCommitIndex and self._store[index - first][2] != term for index, term in claimed
+            first_index <= index <= self.raftCommitIndex and entry_term(self._store[index - first_index]) != term
+            for index, term in leader_entries
         )
 
     def truncates_committed(self, message: AppendEntries) -> bool:
-        """Return whether PySyncObj would drop committed entries; `message` is without its known part.
+        """Return whether a message would make PySyncObj drop committed entries.
 
-        It drops all that follows a message. A correct leader sends its whole log, which has every committed entry.
+        PySyncObj drops all entries after those of a message. A correct leader sends its whole log, which has every
+        committed entry. Pass the result of `strip_known_entries`.
         """
-        first = self._store[0][1]
-        return not self._store.has_no_snapshot and first <= message.previous_index < int(self.raftCommitIndex)
+        first_index = entry_index(self._store[0])
+        return not self._store.has_no_snapshot and first_index <= message.previous_index < int(self.raftCommitIndex)
 
     def match_index(self, peer: str) -> int:
         """Return the last entry that a follower has confirmed to this leader."""
@@ -189,7 +197,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         self.load_voters_from_log()
 
     def submit_command(self, command: bytes, on_outcome: OnOutcome, *, membership: bool = False) -> None:
-        """Queue a command, given without its type byte; `on_outcome` is called with its outcome."""
+        """Queue a command, given without its type byte. `on_outcome` is called with its outcome."""
         self._applyCommand(command, on_outcome, MEMBERSHIP_TYPE if membership else PAYLOADS_TYPE)
 
     def pop_election_deadline(self) -> float | None:
@@ -217,12 +225,12 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             self.forget_leader()
 
     def forget_leader(self) -> None:
-        """Stop following a silent leader; the outcome of commands forwarded to it becomes unknown."""
+        """Stop following a silent leader. The outcome of commands forwarded to it becomes unknown."""
         self._SyncObj__raftLeader = None
         self._SyncObj__onLeaderChanged()
 
     def transfer_leadership_to(self, node: str) -> bool:
-        """Ask a voter to take over the leadership; False if it is not connected or lacks entries."""
+        """Ask a voter to take over the leadership. Returns False if it is not connected or lacks entries."""
         errors: list[int] = []
         if self.is_connected(node):
             self.transferLeadership(Node(node), lambda _, error: errors.append(error))
@@ -263,7 +271,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         """
         waiting = self._SyncObj__commandsWaitingCommit
         applied = self._SyncObj__getEntries(self.applied_index, 1)
-        applied_term = applied[0][2] if applied else 0
+        applied_term = entry_term(applied[0]) if applied else 0
         for index in list(waiting):
             for term, on_outcome in waiting.pop(index):
                 if term < applied_term:
@@ -274,17 +282,17 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
     def _check_snapshot_loaded(self) -> None:
         """Raise InvariantError if PySyncObj failed to load the snapshot, an error that it only logs."""
         base = self._store.snapshot
-        if base is None or self.applied_index != base.last[1]:
+        if base is None or self.applied_index != entry_index(base.last):
             raise InvariantError("pysyncobj did not load the dump")
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: N802 - takes the place of the library's
-        """Pass on the command of a committed entry; changes of the voters took effect when they entered the log."""
+        """Pass on the command of a committed entry. Changes of the voters took effect when they entered the log."""
         self._callbacks.applied(command)
 
     def send_to_peer(self, peer: str, message: dict[str, object]) -> None:
         """Send a message of PySyncObj to a peer."""
-        found = pysyncobj_conversion.from_syncobj_message(message, self.term, self._correct_next_index(message))
-        self._callbacks.send(peer, found)
+        converted = pysyncobj_conversion.from_syncobj_message(message, self.term, self._correct_next_index(message))
+        self._callbacks.send(peer, converted)
 
     def _correct_next_index(self, message: dict[str, object]) -> int:
         """Return the index of the entry that a follower requests next.
@@ -292,11 +300,11 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         Where the logs differ, this is the first entry that is not committed here; PySyncObj would go back by one entry
         per message.
         """
-        wanted = message.get("next_node_idx")
-        if not isinstance(wanted, int):
+        next_index = message.get("next_node_idx")
+        if not isinstance(next_index, int):
             return 0
-        differs = message["reset"] and wanted <= self.log_end.index
-        return min(wanted, int(self.raftCommitIndex) + 1) if differs else wanted
+        differs = message["reset"] and next_index <= self.log_end.index
+        return min(next_index, int(self.raftCommitIndex) + 1) if differs else next_index
 
 
 class _CallbackTransport(Transport):  # type: ignore[misc]

@@ -13,9 +13,15 @@ SyncObjMessage = dict[str, object]
 def to_syncobj_message(message: messages.RaftMessage) -> SyncObjMessage:
     """Return the dict that PySyncObj expects."""
     match message:
-        case messages.AppendEntries(term, commit, index, before, entries):
-            return _build_dict("append_entries", term=term, commit_index=commit, prevLogIdx=index, prevLogTerm=before,
-                               entries=entries)  # fmt: skip
+        case messages.AppendEntries(term, commit, index, previous_term, entries):
+            return _build_dict(
+                "append_entries",
+                term=term,
+                commit_index=commit,
+                prevLogIdx=index,
+                prevLogTerm=previous_term,
+                entries=entries,
+            )
         case messages.InstallSnapshot(term, offset, last, content):
             # With a commit index, PySyncObj would treat its own entries up to there as committed, whatever they hold.
             return _build_dict("append_entries", term=term, commit_index=0, serialized=(content, offset, last))
@@ -37,7 +43,10 @@ def to_syncobj_message(message: messages.RaftMessage) -> SyncObjMessage:
 
 
 def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) -> messages.RaftMessage:
-    """Convert a PySyncObj dict; `term` is the sender's, `next_index` the entry that an AppendResponse requests."""
+    """Convert a PySyncObj dict to a message.
+
+    `term` is the sender's term, and `next_index` is the entry that an AppendResponse requests.
+    """
     fields = cast("dict[str, Any]", message)
     match message:
         case {"type": "append_entries", "serialized": _}:
@@ -45,9 +54,9 @@ def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) ->
             return messages.InstallSnapshot(fields["term"], offset, last, content)
         case {"type": "append_entries", "entries": _}:
             index = fields["prevLogIdx"]
-            before = fields["prevLogTerm"]
+            previous_term = fields["prevLogTerm"]
             entries = tuple(fields["entries"])
-            return messages.AppendEntries(fields["term"], fields["commit_index"], index, before, entries)
+            return messages.AppendEntries(fields["term"], fields["commit_index"], index, previous_term, entries)
         case {"type": "next_node_idx"}:
             return messages.AppendResponse(term, next_index, fields["reset"], fields["success"])
         case {"type": "request_vote"}:
@@ -57,7 +66,7 @@ def from_syncobj_message(message: SyncObjMessage, term: int, next_index: int) ->
         case {"type": "apply_command"}:
             return messages.ForwardedCommand(fields["request_id"], fields["command"])
         case {"type": "apply_command_response", "error": _}:
-            return messages.ForwardResponse(fields["request_id"], fields["error"], 0, 0)
+            return messages.ForwardResponse(fields["request_id"], fields["error"], index=0, term=0)
         case {"type": "apply_command_response"}:
             number = fields["request_id"]
             return messages.ForwardResponse(number, FAIL_REASON.SUCCESS, fields["log_idx"], fields["log_term"])

@@ -26,11 +26,11 @@ class RandomSource(Protocol):
     """The source of random election timeouts: `secrets.SystemRandom()` in a process, seeded in tests."""
 
     def random(self) -> float:
-        """A number in [0, 1)."""
+        """Return a number in [0, 1)."""
 
 
 def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
-    """Replace the names in the table above, for the whole process; `clock` is monotonic, in seconds."""
+    """Replace the names in the table above, for the whole process. `clock` is monotonic, in seconds."""
     syncobj.pickle = SimpleNamespace(dumps=log_codec.dumps_voter_change, loads=log_codec.loads_voter_change)
     syncobj.createJournal = _pass_through_journal
     syncobj.Serializer = _pass_through_serializer
@@ -40,7 +40,7 @@ def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
 
 
 def require_patched() -> None:
-    """InvariantError unless `patch_pysyncobj` was called."""
+    """Raise InvariantError unless `patch_pysyncobj` has been called."""
     if syncobj.createJournal is not _pass_through_journal:
         raise InvariantError("call p2p.consensus.raft.pysyncobj_patch.patch_pysyncobj before a voter is made")
 
@@ -59,5 +59,7 @@ def _pass_through_journal(journal: object) -> object:
     return journal
 
 
-def _pass_through_serializer(_file: object, _batch: object, _fork: object, given: object, *_rest: object) -> object:
-    return given
+def _pass_through_serializer(
+    _file: object, _batch: object, _fork: object, serializer: object, *_rest: object
+) -> object:
+    return serializer

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 
 from p2p.consensus.raft import log_codec
+from p2p.consensus.raft.log_codec import entry_index, entry_term
 
 STATE_BYTES_MAX = 128 << 20  # half of what a snapshot of the log may hold; entries need the rest
 DIGEST_BYTES = 16
@@ -18,7 +19,7 @@ class RaftSnapshot:
     content: bytes
     before: log_codec.LogEntry  # the second-to-last entry that the snapshot includes; PySyncObj keeps two
     last: log_codec.LogEntry
-    voters: tuple[str, ...]  # after `last`, sorted
+    voters: tuple[str, ...]  # the voters as of `last`, sorted
 
     @classmethod
     def for_new_group(cls, version: int, content: bytes, voters: tuple[str, ...]) -> "RaftSnapshot":
@@ -27,7 +28,7 @@ class RaftSnapshot:
         A node that joins has only entry 1. This snapshot begins after it, so the leader's log does not reach back to
         entry 1 and the leader sends the snapshot.
         """
-        return cls(version, content, (log_codec.NO_OP, 2, 0), (log_codec.NO_OP, 3, 0), voters)
+        return cls(version, content, before=(log_codec.NO_OP, 2, 0), last=(log_codec.NO_OP, 3, 0), voters=voters)
 
     def to_list(self) -> list[object]:
         """Return the fields as plain values, for msgpack."""
@@ -40,13 +41,16 @@ class RaftSnapshot:
 
 
 def snapshot_from_list(values: object) -> RaftSnapshot:
-    """Build a snapshot from plain values; ValueError when they are invalid."""
+    """Build a snapshot from plain values.
+
+    Raises ValueError when they are invalid.
+    """
     format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
     first = log_codec.parse_entry(before)
     second = log_codec.parse_entry(last)
-    if second[1] != first[1] + 1 or second[2] < first[2]:
+    if entry_index(second) != entry_index(first) + 1 or entry_term(second) < entry_term(first):
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
     number = log_codec.expect_uint(version)
     state = log_codec.expect_bytes(content, STATE_BYTES_MAX)
@@ -54,9 +58,12 @@ def snapshot_from_list(values: object) -> RaftSnapshot:
 
 
 def decode_snapshot(content: bytes) -> RaftSnapshot:
-    """Decode the result of `encode`; ValueError when any bit of it is wrong."""
+    """Decode the result of `encode`.
+
+    Raises ValueError when any bit of it is wrong.
+    """
     digest = content[:DIGEST_BYTES]
-    rest = content[DIGEST_BYTES:]
-    if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
+    body = content[DIGEST_BYTES:]
+    if blake2b(body, digest_size=DIGEST_BYTES).digest() != digest:
         raise ValueError("the dump is damaged")
-    return snapshot_from_list(log_codec.unpack_msgpack(rest))
+    return snapshot_from_list(log_codec.unpack_msgpack(body))

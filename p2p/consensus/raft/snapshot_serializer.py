@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.node import Node
 
-from p2p.consensus.raft.log_codec import LogEntry
+from p2p.consensus.raft.log_codec import LogEntry, entry_index
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.snapshot import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from ringrift_core.errors import PreconditionError
@@ -34,12 +34,15 @@ class SnapshotSerializer:
     """The snapshots of one voter."""
 
     def __init__(self, store: RaftStore, version: Callable[[], int], request: Callable[[int], None]) -> None:
-        """`version` returns the version of the current state; `request` is called to request its snapshot."""
+        """Create the serializer of a store.
+
+        `version` returns the version of the current state. `request` is called to request its snapshot.
+        """
         self._store = store
         self._version = version
         self._request = request
         self._requested: SnapshotRequest | None = None
-        self._content: bytes | None = None  # of the requested snapshot
+        self._content: bytes | None = None  # the requested snapshot, once it has been delivered
         self._failed = False  # the requested snapshot will not come
         self._sent: dict[str, int] = {}  # bytes sent, by peer
         self._encoded: bytes | None = None  # the base snapshot, while it is being sent
@@ -53,12 +56,15 @@ class SnapshotSerializer:
 
     @property
     def awaited_version(self) -> int | None:
-        """The version whose snapshot is awaited; None when there is none."""
+        """The version whose snapshot is awaited, or None when there is none."""
         is_resolved = self._content is not None or self._failed
         return None if self._requested is None or is_resolved else self._requested.version
 
     def provide_snapshot(self, version: int, content: bytes | None) -> None:
-        """Take the requested snapshot (None if it failed), ignoring other versions; PreconditionError if too large."""
+        """Take the requested snapshot, or None if it could not be made. Other versions are ignored.
+
+        Raises PreconditionError if the snapshot is too large.
+        """
         if content is not None and len(content) > STATE_BYTES_MAX:
             raise PreconditionError(
                 f"a snapshot of {len(content)} bytes is too large; the maximum is {STATE_BYTES_MAX}"
@@ -87,10 +93,11 @@ class SnapshotSerializer:
             self._failed = False
             return SERIALIZER_STATE.FAILED, None
         if content is None:
-            return SERIALIZER_STATE.SERIALIZING, requested.before[1]
-        voters = self._store.voters_at(requested.last[1])
+            return SERIALIZER_STATE.SERIALIZING, entry_index(requested.before)
+
+        voters = self._store.voters_at(entry_index(requested.last))
         self._install_snapshot(RaftSnapshot(requested.version, content, requested.before, requested.last, voters))
-        return SERIALIZER_STATE.SUCCESS, requested.before[1]
+        return SERIALIZER_STATE.SUCCESS, entry_index(requested.before)
 
     def serialize(self, data: tuple[object, LogEntry, LogEntry, Collection[Node]], _id: int) -> None:
         """Request a snapshot of the current state.
@@ -118,28 +125,29 @@ class SnapshotSerializer:
             self._encoded = self._store.snapshot.encode()
         start = self._sent.get(node.id, 0)
         part = self._encoded[start : start + PART_BYTES]
-        last = start + PART_BYTES >= len(self._encoded)
+        is_last = start + PART_BYTES >= len(self._encoded)
         self._sent[node.id] = start + len(part)
-        if last:
+        if is_last:
             self.reset_transfer(node.id)
-        return part, start, last
+        return part, start, is_last
 
     def setTransmissionData(self, part: Part) -> bool:  # noqa: N802
-        """Take a part of a leader's snapshot; True when this part completes it and it is to replace the log here.
+        """Take a part of a leader's snapshot, and return whether it is now complete and replaces the log here.
 
         A snapshot that the log already contains is dropped. Installing it would remove the entries after it, which the
-        leader may count as acknowledged, and go back behind applied ones. The leader counts none of a voter that must
-        not vote.
+        leader may count as acknowledged, and go back behind applied ones. A voter that must not vote installs it
+        anyway, because the leader counts none of its entries.
         """
-        content, offset, last = part
+        content, offset, is_last = part
         if offset == 0:
             self._received = bytearray()
         if self._received is None or offset != len(self._received) or offset + len(content) > RECEIVED_BYTES_MAX:
             self._received = None
             return False
         self._received += content
-        if not last:
+        if not is_last:
             return False
+
         base = decode_snapshot(bytes(self._received))
         self._received = None
         if not self._store.must_not_vote and self._is_covered_by_log(base):
@@ -155,14 +163,16 @@ class SnapshotSerializer:
         self.reset_transfer(node.id)
 
     def _is_covered_by_log(self, base: RaftSnapshot) -> bool:
-        index = base.last[1]
+        index = entry_index(base.last)
         if index <= self._store.getRaftCommitIndex():
             return True
-        first = self._store[0][1]
-        return first <= index < first + len(self._store) and self._store[index - first] == base.last
+        first_index = entry_index(self._store[0])
+        return first_index <= index < first_index + len(self._store) and self._store[index - first_index] == base.last
 
     def _install_snapshot(self, base: RaftSnapshot) -> None:
         self._store.replace_snapshot(base)
-        self._requested = self._content = self._encoded = None
+        self._requested = None
+        self._content = None
+        self._encoded = None
         self._failed = False
         self._sent.clear()
