@@ -24,7 +24,7 @@ class AntiEntropy:
             self._links.send(peer, messages.encode_bucket_digests(self._view.bucket_digests))
 
     def handle_bucket_digests(self, peer: str, link: GossipLink, summary: messages.BucketDigests) -> None:
-        """Respond with the versions in the parts that differ; rarely, because the response can be large."""
+        """Respond with the versions in the ranges that differ. This is rate-limited, as the response can be large."""
         if self._timers.now - link.listed_at < self._links.profile.sync_interval_s / 2:
             return
         link.listed_at = self._timers.now
@@ -34,19 +34,23 @@ class AntiEntropy:
 
     def handle_versions(self, peer: str, message: messages.MemberVersionsInRange) -> None:
         """Send the records that the peer lacks, and request those that this node lacks."""
-        listed = {it.node for it in message.versions}
+        listed_nodes = {version.node for version in message.versions}
         for node in self._view.members_in_range(message.low, message.high):
-            if node not in listed:
+            if node not in listed_nodes:
                 self._links.queue_update(peer, node, with_record=True)
-        wanted = []
-        for theirs in message.versions:
-            mine = self._view.get_version(theirs.node)
-            if mine[1:] > theirs[1:]:
-                self._links.queue_update(peer, theirs.node, with_record=True)
-            elif mine[1:] < theirs[1:]:
-                wanted.append(mine)
-        if wanted and message.low <= message.high:
-            self._send_versions(peer, 1, 0, wanted)
+
+        outdated_versions = []
+        for peer_version in message.versions:
+            own_version = self._view.get_version(peer_version.node)
+            # Both versions are of the same node, so they compare by identity and then by `dead`.
+            if own_version > peer_version:
+                self._links.queue_update(peer, peer_version.node, with_record=True)
+            elif own_version < peer_version:
+                outdated_versions.append(own_version)
+
+        # A message with low > high covers no range. It requests its members, and is not answered with a request.
+        if outdated_versions and message.low <= message.high:
+            self._send_versions(peer, low=1, high=0, versions=outdated_versions)
 
     def _send_versions(self, peer: str, low: int, high: int, versions: list[messages.MemberVersion]) -> None:
         for frame in messages.encode_versions(low, high, versions):

@@ -70,7 +70,7 @@ class DialPeer:
     """Open a connection to a member. `PeerConnected` or `DialFailed` follows within seconds."""
 
     peer: str
-    addresses: tuple[str, ...]  # to be tried, the best first
+    addresses: tuple[str, ...]  # the addresses to try, the best first
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class DisconnectPeer:
 
 @dataclass(frozen=True, slots=True)
 class MemberChanged:
-    """A member is new, or its status or record has changed. Status None: the member was forgotten."""
+    """A member is new, or its status or record has changed. A status of None means that it was forgotten."""
 
     node: str
     status: MemberStatus | None

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_message
 from p2p.gossip.neighbour_links import GossipLinks
 
-PROBES_MAX = 256  # under way; further requests of other members are dropped
-NACK_SHARE = 0.8  # of the time that a helper has: then it reports that it got no ack
+PROBES_MAX = 256  # most probes under way at once; further ones are dropped
+NACK_SHARE = 0.8  # after this share of its time, a helper reports that it got no ack
 
 
 @dataclass(slots=True)
@@ -24,7 +24,7 @@ class PendingProbe:
 
     target: str
     sent_at: float
-    requester: tuple[str, int] | None  # the member that requested it, with its number; None: this node itself
+    requester: tuple[str, int] | None  # the member that requested it, and its probe number; None for own probes
     helpers: dict[str, bool] | None = None  # members that were asked, and whether they sent a nack
 
 
@@ -41,36 +41,44 @@ class Prober:
         self._timers = links.timers
         self._rng = links.rng
         self._probes: dict[int, PendingProbe] = {}
-        self._own: set[str] = set()  # targets of this node's own probes
-        self._number = 0  # of the latest probe; 0 is the first ping of a connection
+        self._own_targets: set[str] = set()  # targets of this node's own probes
+        self._number = 0  # the number of the latest probe; 0 is the first ping of a connection
         self._idle_rounds = 0  # rounds since the latest probe
-        self.score = 0
+        self.score = 0  # the local health score; see `GossipProfile.score_max`
 
     def adjust_local_health(self, points: int) -> None:
-        """Change the health score; it is higher the more this node itself seems to be the slow one."""
+        """Change the health score. It is higher the more this node itself seems to be the slow one."""
         self.score = max(0, min(self._links.profile.score_max, self.score + points))
 
     def probe_next_neighbour(self) -> None:
-        """Probe the neighbour that has been silent for longest; skips `score` rounds between two probes."""
+        """Probe the neighbour that has been silent for longest. Skips `score` rounds between two probes."""
         self._idle_rounds += 1
         if self._idle_rounds <= self.score:
             return
         self._idle_rounds = 0
-        waiting = [(it.checked_at, node) for node, it in self._links.neighbours.items() if node not in self._own]
-        if waiting:
-            self.start_probe(min(waiting)[1])
+        candidates = [
+            (neighbour.checked_at, node)
+            for node, neighbour in self._links.neighbours.items()
+            if node not in self._own_targets
+        ]
+        if candidates:
+            _, target = min(candidates)
+            self.start_probe(target)
 
     def start_probe(self, target: str, requester: tuple[str, int] | None = None) -> None:
         """Begin to probe a member, for this node or for `requester`."""
-        if len(self._probes) >= PROBES_MAX or (requester is None and target in self._own):
+        if len(self._probes) >= PROBES_MAX or (requester is None and target in self._own_targets):
             return
+
         self._number += 1
         number = self._number
-        probe = self._probes[number] = PendingProbe(target, self._timers.now, requester)
+        probe = PendingProbe(target, self._timers.now, requester)
+        self._probes[number] = probe
         if requester is None:
-            self._own.add(target)
+            self._own_targets.add(target)
             if neighbour := self._links.neighbours.get(target):
                 neighbour.checked_at = self._timers.now
+
         if target in self._links.open:
             self._send_ping(number, probe)
         elif not self._links.dial(target):
@@ -93,8 +101,9 @@ class Prober:
             return
         if probe.requester is not None:
             self._finish_probe(number)
-            self._links.send(probe.requester[0], encode_flat_message(PingReqResult(probe.requester[1], reached=False)))
+            self._report_to_requester(probe.requester, reached=False)
             return
+
         probe.helpers = dict.fromkeys(self._choose_indirect_probers(probe.target), False)
         for helper in probe.helpers:
             if helper in self._links.open:
@@ -103,15 +112,20 @@ class Prober:
                 self._links.dial(helper)
         self._timers.call_later(self._links.profile.indirect_s * (self.score + 1), self._on_indirect_timeout, number)
 
+    def _report_to_requester(self, requester: tuple[str, int], *, reached: bool) -> None:
+        peer, number = requester
+        self._links.send(peer, encode_flat_message(PingReqResult(number, reached)))
+
     def _choose_indirect_probers(self, target: str) -> list[str]:
         """Choose helpers among the member's neighbours, first those that are connected to this node."""
         member = self._view.members.get(target)
         if member is None:
             return []
-        others = self._view.rings.neighbours(target, member.record.metadata.reach)
-        able = [it for it in others if it != self._links.own and it not in self._view.suspicions]
-        self._rng.shuffle(able)
-        return sorted(able, key=lambda it: it not in self._links.open)[: self._links.profile.helpers]
+        neighbours = self._view.rings.neighbours(target, member.record.metadata.reach)
+        candidates = [node for node in neighbours if node != self._links.own and node not in self._view.suspicions]
+        self._rng.shuffle(candidates)
+        candidates.sort(key=lambda node: node not in self._links.open)
+        return candidates[: self._links.profile.helpers]
 
     def _on_indirect_timeout(self, number: int) -> None:
         """End a probe that neither this node nor a helper got an ack for, and report the target as suspect."""
@@ -119,15 +133,16 @@ class Prober:
         if probe is None:
             return
         self._finish_probe(number)
-        nacked = [helper for helper, is_nack in (probe.helpers or {}).items() if is_nack]
-        self.adjust_local_health(len(probe.helpers) - len(nacked) if probe.helpers else 1)
+        nacking_helpers = [helper for helper, is_nack in (probe.helpers or {}).items() if is_nack]
+        # A helper that sent neither an ack nor a nack suggests that this node is the slow one.
+        self.adjust_local_health(len(probe.helpers) - len(nacking_helpers) if probe.helpers else 1)
         self._links.record_missed_probe(probe.target)
-        self._suspect(probe.target, nacked)
+        self._suspect(probe.target, nacking_helpers)
 
     def _finish_probe(self, number: int) -> None:
         probe = self._probes.pop(number)
         if probe.requester is None:
-            self._own.discard(probe.target)
+            self._own_targets.discard(probe.target)
 
     def on_connected(self, peer: str) -> None:
         """Send the pings and requests to helpers that waited for this connection."""
@@ -152,7 +167,7 @@ class Prober:
             return
         self._finish_probe(ack.number)
         if probe.requester is not None:
-            self._links.send(probe.requester[0], encode_flat_message(PingReqResult(probe.requester[1], reached=True)))
+            self._report_to_requester(probe.requester, reached=True)
             return
         self.adjust_local_health(-1)
         self._links.open[peer].record_round_trip(self._timers.now - probe.sent_at)
@@ -182,7 +197,7 @@ class IsolationDetector:
         self._view = links.view
         self._timers = links.timers
         self._deaths: deque[float] = deque()  # when members died; only the latest matter
-        self._since: float | None = None
+        self._isolated_since: float | None = None
         self._grace_until = 0.0
         self.heard_at = self._timers.now  # when the latest frame came from anybody
         self.presumed_dead: dict[str, None] = {}  # members that this node declared dead while isolated
@@ -190,38 +205,43 @@ class IsolationDetector:
     @property
     def is_isolated(self) -> bool:
         """Whether this node is isolated, as of the latest `update_status`."""
-        return self._since is not None
+        return self._isolated_since is not None
 
     def update_status(self) -> bool:
-        """Decide again whether this node is isolated; return whether that has changed."""
+        """Decide again whether this node is isolated, and return whether that has changed."""
         now = self._timers.now
-        present = len(self._view.rings)
-        near = self._links.neighbours
-        suspicion_s = self._links.profile.suspicion_timeout_s(present)
+        member_count = len(self._view.rings)
+        neighbours = self._links.neighbours
+        suspicion_s = self._links.profile.suspicion_timeout_s(member_count)
         while self._deaths and self._deaths[0] < now - suspicion_s:
             self._deaths.popleft()
-        lost = len(self._view.suspicions) + len(self._deaths)
-        lost_near = sum(it in self._view.suspicions for it in near)
-        alone = bool(self.presumed_dead) or (present > 1 and not near)
-        isolated = alone or 3 * lost > present + len(self._deaths) or 3 * lost_near > len(near) + 1
+
+        # The node is isolated if it has lost over a third of all members, or of its neighbours and itself.
+        lost_members = len(self._view.suspicions) + len(self._deaths)
+        lost_neighbours = sum(node in self._view.suspicions for node in neighbours)
+        is_alone = bool(self.presumed_dead) or (member_count > 1 and not neighbours)
+        lost_many_members = 3 * lost_members > member_count + len(self._deaths)
+        lost_many_neighbours = 3 * lost_neighbours > len(neighbours) + 1
+        isolated = is_alone or lost_many_members or lost_many_neighbours
         if isolated is self.is_isolated:
             return False
-        if self._since is not None and now - self._since > suspicion_s:
+
+        if self._isolated_since is not None and now - self._isolated_since > suspicion_s:
             self._grace_until = now + suspicion_s
-        self._since = now if isolated else None
+        self._isolated_since = now if isolated else None
         return True
 
     @property
     def can_declare_dead(self) -> bool:
         """Whether this node may declare members dead because of its own probes."""
-        if self._since is None:
+        if self._isolated_since is None:
             return self._timers.now >= self._grace_until
-        return self._timers.now - self._since >= self._links.profile.isolation_s
+        return self._timers.now - self._isolated_since >= self._links.profile.isolation_s
 
     def record_expired_suspicion(self, node: str, suspected_at: float) -> bool:
-        """Record that a suspicion has run out; return whether the member counts as dead.
+        """Record that a suspicion has run out, and return whether the member counts as dead.
 
-        False if this node has received no frame since the suspicion began: then the member is only presumed dead.
+        If this node has received no frame since the suspicion began, the member is only presumed dead.
         """
         self._deaths.append(self._timers.now)
         if self.heard_at >= suspected_at:

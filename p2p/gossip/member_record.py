@@ -13,14 +13,14 @@ import msgpack
 
 from ringrift_core.errors import InvariantError
 
-RECORD_BYTES_MAX = 512  # with its signature
+RECORD_BYTES_MAX = 512  # size limit of a record, including its signature
 SIGNATURE_BYTES = 64
-NODE_BYTES_MAX = 200  # of a node id
+NODE_BYTES_MAX = 200  # size limit of a node id
 ADDRESSES_MAX = 8
 ADDRESS_BYTES_MAX = 261  # a host name and a port
-CODE_BYTES_MAX = 24  # of a cause
+CODE_BYTES_MAX = 24  # size limit of `NodeMetadata.cause`
 DIGEST_BYTES_MAX = 32
-NUMBER_MAX = (1 << 62) - 1  # not less: members of other versions pass on what they accept
+NUMBER_MAX = (1 << 62) - 1  # must not be lowered, because members of other releases pass on what they accept
 FIELDS = 14
 RESERVED = (False, 0, 0)  # fields that no version reads; older nodes refuse a record without them
 
@@ -54,7 +54,7 @@ class MemberHealth(IntEnum):
 
 
 class FrameError(ValueError):
-    """Bytes from another node that are not what they should be."""
+    """Another node has sent malformed data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +70,9 @@ class NodeMetadata:
 
 
 class RecordVersion(NamedTuple):
-    """Orders the records of a node: the run that is newer counts, then the incarnation."""
+    """Orders the records of a node, by its run and then by the incarnation."""
 
-    epoch: int  # of this run of the node; each run has a higher one
+    epoch: int  # identifies a run of the node; each run has a higher one
     incarnation: int  # grows with each new record in a run
 
 
@@ -84,18 +84,19 @@ class SignedRecord:
     identity: RecordVersion
     left: bool  # it has left the cluster cleanly
     metadata: NodeMetadata
-    wire: bytes  # as it travels
+    wire: bytes  # the signature and the encoded record, as they are sent
 
 
 def sign_record(
     node: str, identity: RecordVersion, metadata: NodeMetadata, sign: Sign, *, left: bool = False
 ) -> SignedRecord:
-    """Make and sign a record; it has as many of the addresses as fit in RECORD_BYTES_MAX."""
+    """Make and sign a record. It has as many of the addresses as fit in RECORD_BYTES_MAX."""
     location = metadata.addresses, metadata.reach
     status = metadata.health, metadata.cause, metadata.manifest, metadata.champions
     content: bytes = msgpack.packb((node, *identity, left, *location, *RESERVED, *status, ""))  # "" is reserved too
     if SIGNATURE_BYTES + len(content) > RECORD_BYTES_MAX and metadata.addresses:
         return sign_record(node, identity, replace(metadata, addresses=metadata.addresses[:-1]), sign, left=left)
+
     wire = sign(content) + content
     try:
         return parse_record(wire)
@@ -104,17 +105,21 @@ def sign_record(
 
 
 def parse_record(wire: bytes) -> SignedRecord:
-    """Parse a record without checking its signature; FrameError if it is invalid."""
+    """Parse a record without checking its signature.
+
+    Raises FrameError if it is invalid.
+    """
     if len(wire) > RECORD_BYTES_MAX:
         raise FrameError(f"invalid member record: {len(wire)} bytes exceeds the size limit")
-    found = unpack_array(wire[SIGNATURE_BYTES:])
-    if len(found) < FIELDS:
-        raise FrameError(f"invalid member record: too few fields ({len(found)})")
-    node, epoch, incarnation, left, addresses, reach, _, _, _, health, cause, manifest, champions, _ = found[:FIELDS]
+    fields = unpack_array(wire[SIGNATURE_BYTES:])
+    if len(fields) < FIELDS:
+        raise FrameError(f"invalid member record: too few fields ({len(fields)})")
+    node, epoch, incarnation, left, addresses, reach, _, _, _, health, cause, manifest, champions, _ = fields[:FIELDS]
     if type(addresses) is not tuple or len(addresses) > ADDRESSES_MAX:
         raise FrameError("invalid member record: its address list is malformed or too long")
+
     metadata = NodeMetadata(
-        addresses=tuple(expect_str(it, ADDRESS_BYTES_MAX) for it in addresses),
+        addresses=tuple(expect_str(address, ADDRESS_BYTES_MAX) for address in addresses),
         reach=expect_enum(Dialability, reach),
         health=expect_enum(MemberHealth, health),
         cause=expect_str(cause, CODE_BYTES_MAX, least=0),
@@ -126,19 +131,19 @@ def parse_record(wire: bytes) -> SignedRecord:
 
 
 def has_valid_signature(record: SignedRecord, verify: Verify) -> bool:
-    """Whether the member itself has signed the record."""
+    """Return whether the member itself has signed the record."""
     return verify(record.node, record.wire[SIGNATURE_BYTES:], record.wire[:SIGNATURE_BYTES])
 
 
 def unpack_array(content: bytes) -> tuple[object, ...]:
     """Decode a msgpack array from another node."""
     try:
-        found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0, max_map_len=0)
+        value: object = msgpack.unpackb(content, use_list=False, max_ext_len=0, max_map_len=0)
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException) as error:
         raise FrameError(f"invalid msgpack: {error}"[:100]) from None
-    if type(found) is not tuple:
+    if type(value) is not tuple:
         raise FrameError("expected an array")
-    return found
+    return value
 
 
 def expect_uint(value: object, maximum: int = NUMBER_MAX) -> int:

@@ -43,31 +43,34 @@ class MemberTable:
         self._buckets = [0] * BUCKETS
 
     def copy(self) -> "MemberTable":
-        """An independent copy without the suspicions."""
+        """Return an independent copy without the suspicions."""
         other = MemberTable()
         other.members = dict(self.members)
         other.rings = self.rings.copy()
-        other.digest, other._buckets = self.digest, list(self._buckets)
+        other.digest = self.digest
+        other._buckets = list(self._buckets)
         return other
 
     def upsert(self, member: MemberState) -> bool:
-        """Add or update a member; return whether that can change the neighbours of nodes."""
+        """Add or update a member, and return whether that can change the neighbours of nodes."""
         node = member.record.node
-        before = self.members.get(node)
-        if before is not None:
-            self._toggle_in_digest(before)
+        previous = self.members.get(node)
+        if previous is not None:
+            self._toggle_in_digest(previous)
         self.members[node] = member
         self._toggle_in_digest(member)
         if member.status is not MemberStatus.SUSPECT:
             self.suspicions.pop(node, None)
-        was = before.record.metadata.reach if before is not None and before.is_alive_or_suspect else None
-        now = member.record.metadata.reach if member.is_alive_or_suspect else None
-        if was is now:
+
+        # Only members that are alive or suspect are on the rings.
+        old_reach = previous.record.metadata.reach if previous is not None and previous.is_alive_or_suspect else None
+        new_reach = member.record.metadata.reach if member.is_alive_or_suspect else None
+        if old_reach is new_reach:
             return False
-        if was is not None:
-            self.rings.remove(node, was)
-        if now is not None:
-            self.rings.add(node, now)
+        if old_reach is not None:
+            self.rings.remove(node, old_reach)
+        if new_reach is not None:
+            self.rings.add(node, new_reach)
         return True
 
     def remove(self, node: str) -> None:
@@ -75,7 +78,7 @@ class MemberTable:
         self._toggle_in_digest(self.members.pop(node))
 
     def build_update(self, node: str, now: float, *, with_record: bool) -> MemberUpdate | None:
-        """The update to send about a member; None if it is unknown, or dead for too long."""
+        """Return the update to send about a member, or None if it is unknown, or dead for too long."""
         member = self.members.get(node)
         if member is None:
             return None
@@ -88,26 +91,26 @@ class MemberTable:
         return MemberUpdate(node, member.record.identity, member.status, suspecters, age_s, wire)
 
     def get_version(self, node: str) -> MemberVersion:
-        """The version of a member's record, for comparison with other nodes."""
+        """Return the version of a member's record, for comparison with other nodes."""
         member = self.members.get(node)
         if member is None:
             return MemberVersion(node, UNKNOWN, dead=False)
         return MemberVersion(node, member.record.identity, member.status is MemberStatus.DEAD)
 
     def members_in_range(self, low: int, high: int) -> list[str]:
-        """Members whose keys are in a range, in the order of their keys."""
+        """Return the members whose positions on the first ring are from `low` to `high`, in ring order."""
         nodes = (node for node in self.members if low <= first_ring_position(node) <= high)
         return sorted(nodes, key=first_ring_position)
 
     @property
     def bucket_digests(self) -> Sequence[int]:
-        """The digests of the parts; see `messages.BucketDigests`."""
+        """One digest for each part of the first ring, as in `messages.BucketDigests`."""
         return self._buckets
 
     def find_differing_ranges(self, summary: Sequence[int]) -> list[tuple[int, int]]:
-        """The ranges of keys in which another node's summary differs from this one's."""
-        different = groupby(range(BUCKETS), key=lambda at: summary[at] != self._buckets[at])
-        runs = [list(run) for differs, run in different if differs]
+        """Return the ranges of the first ring in which another node's bucket digests differ from this node's."""
+        groups = groupby(range(BUCKETS), key=lambda bucket: summary[bucket] != self._buckets[bucket])
+        runs = [list(run) for differs, run in groups if differs]
         return [(run[0] * BUCKET_WIDTH, (run[-1] + 1) * BUCKET_WIDTH - 1) for run in runs]
 
     def _toggle_in_digest(self, member: MemberState) -> None:

@@ -24,9 +24,9 @@ from p2p.gossip.member_record import (
 from p2p.gossip.neighbour_rings import POSITION_MAX, first_ring_position
 
 FRAME_BYTES_MAX = 1200
-HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers
+HEADER_BYTES = 32  # room in a frame for everything but the items of its list
 SUSPECTERS_MAX = 8
-BUCKETS = 64  # of a summary
+BUCKETS = 64  # the number of digests in a `BucketDigests`
 BUCKET_BYTES = 8
 
 
@@ -64,9 +64,9 @@ class MemberUpdate(NamedTuple):
     node: str
     identity: RecordVersion
     status: MemberStatus
-    suspecters: tuple[int, ...]  # keys of those that suspect it
-    age_s: int  # since it died or left
-    record: bytes  # empty where the receiver should have it
+    suspecters: tuple[int, ...]  # the first-ring positions of the members that suspect it
+    age_s: int  # the time since it died or left
+    record: bytes  # the signed record; empty if the receiver should have it already
 
 
 class UpdateBatch(NamedTuple):
@@ -90,7 +90,10 @@ class MemberVersion(NamedTuple):
 
 
 class MemberVersionsInRange(NamedTuple):
-    """All members that the sender knows from `low` to `high` on the first ring, or some, where low > high."""
+    """All members that the sender knows from `low` to `high` on the first ring.
+
+    If low > high, the message covers no range, and lists the members whose newer records the sender requests.
+    """
 
     low: int
     high: int
@@ -98,11 +101,13 @@ class MemberVersionsInRange(NamedTuple):
 
 
 Message: TypeAlias = Ping | Ack | PingReq | PingReqResult | UpdateBatch | BucketDigests | MemberVersionsInRange
-CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}  # as in `decode_frame`
+# The numbers of the message types.
+CODES: dict[type, int] = {Ping: 0, Ack: 1, PingReq: 2, PingReqResult: 3}
 UPDATES = 4
 SUMMARY = 5
 VERSIONS = 6
-SHORT_ARRAY, LONG_ARRAY = 0x90, b"\xdc"  # of msgpack: up to 15 items, and up to 65,535 with the number in 2 bytes
+SHORT_ARRAY = 0x90  # msgpack's marker of an array of up to 15 items, to which their count is added
+LONG_ARRAY = b"\xdc"  # msgpack's marker of an array whose count follows in 2 bytes
 
 
 def encode_flat_message(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
@@ -113,22 +118,28 @@ def encode_flat_message(message: Ping | Ack | PingReq | PingReqResult) -> bytes:
 
 def encode_bucket_digests(buckets: Iterable[int]) -> bytes:
     """Encode a `BucketDigests`."""
-    packed: bytes = msgpack.packb((SUMMARY, b"".join(it.to_bytes(BUCKET_BYTES) for it in buckets)))
+    packed: bytes = msgpack.packb((SUMMARY, b"".join(bucket.to_bytes(BUCKET_BYTES) for bucket in buckets)))
     return packed
 
 
 def encode_updates(updates: Iterable[MemberUpdate]) -> Iterator[bytes]:
     """Encode `UpdateBatch` in as many frames as it takes."""
-    for items in _split_into_frames(msgpack.packb((it.node, *it.identity, *it[2:])) for it in updates):
+    packed = (msgpack.packb((node, *identity, *other_fields)) for node, identity, *other_fields in updates)
+    for items in _split_into_frames(packed):
         yield _encode_list_frame(UPDATES, (), items)
 
 
 def encode_versions(low: int, high: int, versions: Sequence[MemberVersion]) -> Iterator[bytes]:
-    """Encode `MemberVersionsInRange`s in frames that together cover the range; `versions` are in first-ring order."""
+    """Encode `MemberVersionsInRange`s in frames that together cover the range.
+
+    `versions` are in first-ring order.
+    """
     start = low
     sent = 0
-    for items in _split_into_frames(msgpack.packb((it.node, *it.identity, it.dead)) for it in versions):
+    packed = (msgpack.packb((version.node, *version.identity, version.dead)) for version in versions)
+    for items in _split_into_frames(packed):
         sent += len(items)
+        # A frame's range ends just before the first member of the next frame.
         end = first_ring_position(versions[sent].node) - 1 if low <= high and sent < len(versions) else high
         yield _encode_list_frame(VERSIONS, (start, end), items)
         start = end + 1 if low <= high else low
@@ -157,45 +168,48 @@ def _encode_list_frame(code: int, fields: Sequence[int], items: Sequence[bytes])
 
 
 def decode_frame(frame: bytes) -> Message:
-    """Decode a frame from another node; FrameError if it is invalid."""
+    """Decode a frame from another node.
+
+    Raises FrameError if it is invalid.
+    """
     if len(frame) > FRAME_BYTES_MAX:
         raise FrameError(f"a gossip frame of {len(frame)} bytes exceeds the size limit")
     match unpack_array(frame):
-        case (0, number, digest):
+        case (code, number, digest) if code == CODES[Ping]:
             return Ping(expect_uint(number), expect_uint(digest, POSITION_MAX))
-        case (1, number, digest):
+        case (code, number, digest) if code == CODES[Ack]:
             return Ack(expect_uint(number), expect_uint(digest, POSITION_MAX))
-        case (2, number, target):
+        case (code, number, target) if code == CODES[PingReq]:
             return PingReq(expect_uint(number), expect_str(target, NODE_BYTES_MAX))
-        case (3, number, reached):
+        case (code, number, reached) if code == CODES[PingReqResult]:
             return PingReqResult(expect_uint(number), expect_bool(reached))
-        case (4, tuple(updates)):
+        case (code, tuple(updates)) if code == UPDATES:
             return UpdateBatch(tuple(map(_decode_update, updates)))
-        case (5, bytes(packed)) if len(packed) == BUCKETS * BUCKET_BYTES:
+        case (code, bytes(packed)) if code == SUMMARY and len(packed) == BUCKETS * BUCKET_BYTES:
             starts = range(0, len(packed), BUCKET_BYTES)
-            return BucketDigests(tuple(int.from_bytes(packed[at : at + BUCKET_BYTES]) for at in starts))
-        case (6, low, high, tuple(versions)):
+            return BucketDigests(tuple(int.from_bytes(packed[start : start + BUCKET_BYTES]) for start in starts))
+        case (code, low, high, tuple(versions)) if code == VERSIONS:
             bounds = expect_uint(low, POSITION_MAX), expect_uint(high, POSITION_MAX)
             return MemberVersionsInRange(*bounds, tuple(map(_decode_version, versions)))
     raise FrameError("unknown message kind")
 
 
-def _decode_update(found: object) -> MemberUpdate:
-    match found:
+def _decode_update(fields: object) -> MemberUpdate:
+    match fields:
         case (node, epoch, incarnation, status, tuple(suspecters), age_s, record) if len(suspecters) <= SUSPECTERS_MAX:
             return MemberUpdate(
                 expect_str(node, NODE_BYTES_MAX),
                 RecordVersion(expect_uint(epoch), expect_uint(incarnation)),
                 expect_enum(MemberStatus, status),
-                tuple(expect_uint(it, POSITION_MAX) for it in suspecters),
+                tuple(expect_uint(position, POSITION_MAX) for position in suspecters),
                 expect_uint(age_s),
                 expect_bytes(record, RECORD_BYTES_MAX),
             )
     raise FrameError("expected a rumour")
 
 
-def _decode_version(found: object) -> MemberVersion:
-    match found:
+def _decode_version(fields: object) -> MemberVersion:
+    match fields:
         case (node, epoch, incarnation, dead):
             name = expect_str(node, NODE_BYTES_MAX)
             return MemberVersion(name, RecordVersion(expect_uint(epoch), expect_uint(incarnation)), expect_bool(dead))

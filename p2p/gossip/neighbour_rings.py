@@ -15,18 +15,20 @@ RINGS = 3
 ANCHORS = 3
 POSITION_BYTES = 8
 POSITION_MAX = (1 << 8 * POSITION_BYTES) - 1
-CACHED = 20_000  # twice the members that there may be
+CACHED = 20_000  # cached positions, for twice the largest number of members
 
 
 @lru_cache(maxsize=CACHED)
 def ring_positions(node: str) -> tuple[int, ...]:
-    """The position of a node on each ring."""
+    """Return the position of a node on each ring."""
     hashed = blake2b(node.encode(), digest_size=RINGS * POSITION_BYTES).digest()
-    return tuple(int.from_bytes(hashed[at : at + POSITION_BYTES]) for at in range(0, len(hashed), POSITION_BYTES))
+    return tuple(
+        int.from_bytes(hashed[start : start + POSITION_BYTES]) for start in range(0, len(hashed), POSITION_BYTES)
+    )
 
 
 def first_ring_position(node: str) -> int:
-    """A short name for a node: its position on the first ring."""
+    """Return a node's position on the first ring, which messages also use as a short id."""
     return ring_positions(node)[0]
 
 
@@ -38,7 +40,7 @@ class HashRings:
         self._outbound: list[tuple[int, str]] = []
 
     def copy(self) -> "HashRings":
-        """An independent copy."""
+        """Return an independent copy."""
         other = HashRings()
         other._dialable = tuple(list(ring) for ring in self._dialable)
         other._outbound = list(self._outbound)
@@ -63,29 +65,34 @@ class HashRings:
         return list(zip(self._dialable, ring_positions(node), strict=True))
 
     def neighbours(self, node: str, reach: Dialability) -> tuple[str, ...]:
-        """The neighbours of a node, sorted by name; the node itself need not be on the rings."""
+        """Return the neighbours of a node, sorted by name. The node itself need not be on the rings."""
         if reach is Dialability.OUTBOUND:
-            first = self._dialable[0]
-            start = bisect_right(first, (first_ring_position(node), node))
-            found = {first[(start + step) % len(first)][1] for step in range(min(ANCHORS, len(first)))}
+            first_ring = self._dialable[0]
+            start = bisect_right(first_ring, (first_ring_position(node), node))
+            nodes = {first_ring[(start + step) % len(first_ring)][1] for step in range(min(ANCHORS, len(first_ring)))}
         else:
-            found = set(self._undialable_neighbours(node))
+            nodes = set(self._undialable_neighbours(node))
             for ring, position in zip(self._dialable, ring_positions(node), strict=True):
                 if ring:
-                    found.add(ring[bisect_left(ring, (position, node)) - 1][1])
-                    found.add(ring[bisect_right(ring, (position, node)) % len(ring)][1])
-        return tuple(sorted(found - {node}))
+                    _, predecessor = ring[bisect_left(ring, (position, node)) - 1]
+                    _, successor = ring[bisect_right(ring, (position, node)) % len(ring)]
+                    nodes.update((predecessor, successor))
+        return tuple(sorted(nodes - {node}))
 
     def _undialable_neighbours(self, node: str) -> list[str]:
-        """Nodes that cannot be dialled and have this node among their anchors."""
-        first = self._dialable[0]
+        """Return the nodes that cannot be dialled and have `node` among their anchors."""
+        first_ring = self._dialable[0]
         outbound = self._outbound
-        here = (first_ring_position(node), node)
-        at = bisect_left(first, here)
-        others = len(first) - (first[at : at + 1] == [here])
-        if others < ANCHORS:
+        own_slot = (first_ring_position(node), node)
+        index = bisect_left(first_ring, own_slot)
+        is_on_ring = first_ring[index : index + 1] == [own_slot]
+        other_count = len(first_ring) - 1 if is_on_ring else len(first_ring)
+        if other_count < ANCHORS:
             return [name for _, name in outbound]
-        since = first[at - ANCHORS]
-        low = bisect_left(outbound, since)
-        high = bisect_left(outbound, here)
-        return [name for _, name in (outbound[low:high] if since < here else outbound[low:] + outbound[:high])]
+
+        # They lie between this node and the dialable node ANCHORS places before it. That arc may wrap around.
+        start_slot = first_ring[index - ANCHORS]
+        low = bisect_left(outbound, start_slot)
+        high = bisect_left(outbound, own_slot)
+        arc = outbound[low:high] if start_slot < own_slot else outbound[low:] + outbound[:high]
+        return [name for _, name in arc]

@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 from types import MappingProxyType
 
-from p2p.gossip import events, messages
-from p2p.gossip import member_record as records
+from p2p.gossip import events, member_record, messages
 from p2p.gossip.anti_entropy import AntiEntropy
 from p2p.gossip.failure_detector import IsolationDetector, Prober
 from p2p.gossip.member_record import FrameError, MemberStatus, NodeMetadata, RecordVersion, SignedRecord
@@ -33,8 +32,8 @@ class RecordSignerVerifier:
     Both add to the content what it is for and the cluster's id, so no signature is valid elsewhere.
     """
 
-    sign: records.Sign
-    verify: records.Verify
+    sign: member_record.Sign
+    verify: member_record.Verify
 
 
 class GossipProtocol:
@@ -49,9 +48,10 @@ class GossipProtocol:
         profile: GossipProfile = LAN,
         known: MemberTable | None = None,
     ) -> None:
-        """`own` is the first record of this run; `known` holds members of an earlier run or from the admission.
+        """Start a run of the protocol.
 
-        A node that starts with the profile LAN uses INTERNET while its round trips are long.
+        `own` is the first record of this run. `known` holds members of an earlier run or from the admission. A node
+        that starts with the profile LAN uses INTERNET while its round trips are long.
         """
         self._own = own
         self._keys = keys
@@ -65,6 +65,7 @@ class GossipProtocol:
         self._isolation = IsolationDetector(self._links)
         self._anti_entropy = AntiEntropy(self._links)
         self._rng = rng
+
         self._timers.call_later(profile.probe_interval_s * rng.random(), self._run_protocol_period)
         self._timers.call_later(profile.reconnect_interval_s * rng.random(), self._reap_and_reconnect)
 
@@ -94,7 +95,7 @@ class GossipProtocol:
         return self._isolation.is_isolated
 
     def step(self, now: float, event: events.GossipEvent) -> list[events.GossipEffect]:
-        """Handle an event; return the effects to carry out, in this order. `now` never decreases."""
+        """Handle an event, and return the effects to carry out, in this order. `now` never decreases."""
         if not self._timers.advance_clock(now):
             self._prober.adjust_local_health(1)
         match event:
@@ -116,6 +117,7 @@ class GossipProtocol:
             case events.LeaveRequested():
                 self._broadcast_own_record(self._own.metadata, left=True)
                 self._links.flush_updates()
+
         self._timers.run_due()
         effects = self._effects.copy()
         self._effects.clear()
@@ -139,6 +141,7 @@ class GossipProtocol:
         except FrameError as error:
             self._effects.append(events.FrameRejected(peer, str(error)))
             return
+
         self._links.on_frame_received(peer, link)
         self._isolation.heard_at = self._timers.now
         if self._isolation.presumed_dead:
@@ -170,9 +173,10 @@ class GossipProtocol:
     # -- updates from other members
 
     def _handle_update(self, peer: str, link: GossipLink, update: messages.MemberUpdate) -> None:
-        known = self._view.members.get(update.node)
-        own = update.node == self._own.node
-        if known is None or update.identity > known.record.identity:
+        """Merge what a peer says about a member: first its record, then any suspicion of it."""
+        member = self._view.members.get(update.node)
+        is_about_self = update.node == self._own.node
+        if member is None or update.identity > member.record.identity:
             if not update.record:
                 return  # only what the member has signed counts; its record comes with the next comparison
             try:
@@ -180,30 +184,35 @@ class GossipProtocol:
             except FrameError as error:
                 self._effects.append(events.FrameRejected(peer, str(error)))
                 return
-            if own:
+            if is_about_self:
                 self._effects.append(events.OwnSessionSuperseded(record.identity.epoch))
                 return
             self._merge_record(record, update, but=peer)
-        elif update.identity < known.record.identity:
+        elif update.identity < member.record.identity:
             if update.status in SUSPECT_OR_DEAD:  # the peer has missed the refutation
                 self._links.queue_update(peer, update.node, with_record=True)
             return
+
         if update.status in SUSPECT_OR_DEAD:
-            if own:
+            if is_about_self:
                 self._refute_suspicion()
             else:
                 is_dead = update.status is MemberStatus.DEAD
                 self._suspect_member(update.node, update.suspecters, declared_dead=is_dead, but=peer)
+
         suspicion = self._view.suspicions.get(update.node)
         if suspicion is None or set(suspicion.suspecters) <= set(update.suspecters):
             link.pending.pop(update.node, None)  # the peer knows all that this node knows
 
     def _verify_record(self, update: messages.MemberUpdate) -> SignedRecord:
-        """The record in an update; FrameError unless the member has signed it."""
-        record = records.parse_record(update.record)
+        """Return the record in an update.
+
+        Raises FrameError unless the member has signed it.
+        """
+        record = member_record.parse_record(update.record)
         if (record.node, record.identity) != (update.node, update.identity):
             raise FrameError(f"invalid gossip about {update.node}: its member record has a different name or identity")
-        if not records.has_valid_signature(record, self._keys.verify):
+        if not member_record.has_valid_signature(record, self._keys.verify):
             raise FrameError(
                 f"cannot verify the member record of {record.node}: its signature is invalid, or its key is not "
                 "known yet"
@@ -227,36 +236,44 @@ class GossipProtocol:
     # -- suspicions and verdicts
 
     def _on_probe_failed(self, node: str, helpers: list[str]) -> None:
-        """This node and these helpers have probed a neighbour without success."""
-        self._suspect_member(node, tuple(first_ring_position(it) for it in (self._own.node, *helpers)))
+        """Suspect a neighbour that neither this node nor the `helpers` could reach."""
+        self._suspect_member(node, tuple(first_ring_position(prober) for prober in (self._own.node, *helpers)))
 
     def _suspect_member(
         self, node: str, suspecters: tuple[int, ...], *, declared_dead: bool = False, but: str = ""
     ) -> None:
-        """Suspect a member, or confirm an existing suspicion."""
+        """Suspect a member, or confirm an existing suspicion.
+
+        `but` is the peer that reported the suspicion, which is not told about it again. It is empty if this node's own
+        probe has failed.
+        """
         member = self._view.members.get(node)
         if member is None or not member.is_alive_or_suspect:
             return
+
         suspicion = self._view.suspicions.get(node)
-        new = suspicion is None
+        has_changed = suspicion is None
         if suspicion is None:
-            suspicion = self._view.suspicions[node] = self._create_suspicion(member)
+            suspicion = self._create_suspicion(member)
+            self._view.suspicions[node] = suspicion
             self._update_member(member._replace(status=MemberStatus.SUSPECT, since=self._timers.driver_now))
             shortest_s = suspicion.shortest_s
             self._timers.call_later(shortest_s / 2, self._resend_suspicion, suspicion, node, shortest_s)
-        before = suspicion.expires_at
-        new |= suspicion.add_confirmations(suspecters)
-        if new and but and node in self._links.neighbours and not suspicion.has_max_confirmations:
+
+        previous_expiry = suspicion.expires_at
+        has_changed |= suspicion.add_confirmations(suspecters)
+        if has_changed and but and node in self._links.neighbours and not suspicion.has_max_confirmations:
             self._prober.start_probe(node)  # more confirmations are needed
         if declared_dead and not suspicion.declared_dead:
             suspicion.declared_dead = True
             if self._isolation.is_isolated or not self._isolation.can_declare_dead:
                 suspicion.began = self._timers.now  # this node could not hear a refutation before
-        if new or suspicion.expires_at != before:
+
+        if has_changed or suspicion.expires_at != previous_expiry:
             # Not at once: after a stall old updates wait to be read, and a refutation may be among them.
             pause_s = max(self.timing_profile.gossip_interval_s, suspicion.expires_at - self._timers.now)
             self._timers.call_later(pause_s, self._expire_suspicion, suspicion, suspicion.expires_at, node)
-        if new:
+        if has_changed:
             self._links.broadcast_status(node, with_record=False, but=but)
 
     def _create_suspicion(self, member: MemberState) -> SuspicionTimer:
@@ -269,7 +286,7 @@ class GossipProtocol:
     def _resend_suspicion(self, suspicion: SuspicionTimer, node: str, pause_s: float) -> None:
         """Repeat a suspicion to the neighbours: a broken connection may have lost it, or the refutation.
 
-        Ever less often, because after a failure of many machines there are as many suspicions, for minutes.
+        The pause doubles each time, because a failure of many machines causes as many suspicions, for minutes.
         """
         if self._view.suspicions.get(node) is suspicion:
             for peer in self._links.neighbours:
@@ -279,6 +296,7 @@ class GossipProtocol:
     def _expire_suspicion(self, suspicion: SuspicionTimer, ends_at: float, node: str) -> None:
         if self._view.suspicions.get(node) is not suspicion or suspicion.expires_at != ends_at:
             return  # refuted, or rescheduled
+
         self._check_isolation()
         if not (suspicion.declared_dead or self._isolation.can_declare_dead):
             self._timers.call_later(suspicion.shortest_s, self._expire_suspicion, suspicion, ends_at, node)
@@ -288,10 +306,10 @@ class GossipProtocol:
             self._links.broadcast_status(node, with_record=False)
 
     def _revive_presumed_dead(self) -> None:
-        """Another node is online after all, so forget which members this node presumed dead while it was alone."""
-        presumed = self._isolation.presumed_dead
+        """Mark as alive the members that this node presumed dead while it heard from nobody."""
+        presumed_dead = self._isolation.presumed_dead
         self._isolation.presumed_dead = {}
-        for node in presumed:
+        for node in presumed_dead:
             member = self._view.members.get(node)
             if member is not None and member.status is MemberStatus.DEAD:
                 self._update_member(member._replace(status=MemberStatus.ALIVE, since=self._timers.driver_now))
@@ -305,7 +323,7 @@ class GossipProtocol:
         epoch, incarnation = self._own.identity
         identity = RecordVersion(epoch, incarnation + 1)
         status = MemberStatus.LEFT if left else MemberStatus.ALIVE
-        self._own = records.sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
+        self._own = member_record.sign_record(self._own.node, identity, metadata, self._keys.sign, left=left)
         self._update_member(MemberState(self._own, status, self._timers.driver_now))
         self._links.broadcast_status(self._own.node, with_record=True)
 
@@ -316,6 +334,7 @@ class GossipProtocol:
             self._links.adapt_timing_profile()
         period_s = self.timing_profile.probe_interval_s * self._rng.uniform(0.9, 1.1)
         self._timers.call_later(period_s, self._run_protocol_period)
+
         self._check_isolation()
         if self._isolation.is_isolated:
             self._links.close_unresponsive_links()
@@ -332,11 +351,11 @@ class GossipProtocol:
                     self._links.broadcast_status(node, with_record=False)
 
     def _reap_and_reconnect(self) -> None:
-        """Once per reconnect interval: forget long-gone members, and try to reach one of the others."""
+        """Forget the members that have been gone for long, and try to reach one of the remaining lost ones."""
         self._timers.call_later(self.timing_profile.reconnect_interval_s, self._reap_and_reconnect)
         now = self._timers.driver_now
-        gone = [it for it in self._view.members.values() if not it.is_alive_or_suspect]
-        for member in gone:
+        gone_members = [member for member in self._view.members.values() if not member.is_alive_or_suspect]
+        for member in gone_members:
             node = member.record.node
             if now - member.since >= RETENTION_S[member.status] and node != self._own.node:
                 self._view.remove(node)
@@ -345,8 +364,10 @@ class GossipProtocol:
         self._dial_lost_member()
 
     def _dial_lost_member(self) -> None:
-        """Dial a dead member, or any while this node is isolated: any that responds sends what it missed."""
-        wanted = {MemberStatus.ALIVE, *SUSPECT_OR_DEAD} if self._isolation.is_isolated else {MemberStatus.DEAD}
-        others = [node for node, it in self._view.members.items() if it.status in wanted and node != self._own.node]
-        if others and not self._own.left:
-            self._links.dial(self._rng.choice(others))
+        """Dial a random dead member, or while this node is isolated, any member that has not left."""
+        statuses = {MemberStatus.ALIVE, *SUSPECT_OR_DEAD} if self._isolation.is_isolated else {MemberStatus.DEAD}
+        candidates = [
+            node for node, member in self._view.members.items() if member.status in statuses and node != self._own.node
+        ]
+        if candidates and not self._own.left:
+            self._links.dial(self._rng.choice(candidates))

@@ -10,20 +10,21 @@ class SuspicionTimer:
     __slots__ = ("_expected", "_longest_s", "began", "declared_dead", "shortest_s", "suspecters")
 
     def __init__(self, began: float, shortest_s: float, longest_s: float, expected: int) -> None:
-        """`expected` is the number of confirmations after which the shortest time counts."""
+        """Start the timer. After `expected` confirmations, the suspicion lasts only `shortest_s`."""
         self.began = began
-        self.suspecters: tuple[int, ...] = ()  # keys of members whose probes of it failed
-        self.declared_dead = False  # by another member
+        self.suspecters: tuple[int, ...] = ()  # first-ring positions of the members whose probes have failed
+        self.declared_dead = False  # whether another member has declared the suspect dead
         self.shortest_s = shortest_s
         self._longest_s = longest_s
         self._expected = expected
 
     def add_confirmations(self, suspecters: Iterable[int]) -> bool:
-        """Add members that share the suspicion, as many as can matter; return whether any was added."""
+        """Add members that share the suspicion, as many as can matter, and return whether any was added."""
         capacity = self._expected + 1 - len(self.suspecters)
-        new = tuple(dict.fromkeys(it for it in suspecters if it not in self.suspecters))[: max(0, capacity)]
-        self.suspecters += new
-        return bool(new)
+        unseen = dict.fromkeys(suspecter for suspecter in suspecters if suspecter not in self.suspecters)
+        added = tuple(unseen)[: max(0, capacity)]
+        self.suspecters += added
+        return bool(added)
 
     @property
     def has_max_confirmations(self) -> bool:
@@ -35,8 +36,9 @@ class SuspicionTimer:
         """The time at which the member is declared dead, unless it refutes the suspicion before."""
         if self.has_max_confirmations:
             return self.began + self.shortest_s
-        spared = log(self._confirmations + 1) / log(self._expected + 1)
-        return self.began + self._longest_s - (self._longest_s - self.shortest_s) * spared
+        # The timeout falls from the longest to the shortest with the logarithm of the confirmations.
+        saved_share = log(self._confirmations + 1) / log(self._expected + 1)
+        return self.began + self._longest_s - (self._longest_s - self.shortest_s) * saved_share
 
     @property
     def _confirmations(self) -> int:

@@ -96,7 +96,7 @@ class GossipProfile:
     """A connection to a member that is not a neighbour is closed after this time without a frame."""
 
     def suspicion_timeout_s(self, members: int) -> float:
-        """The shortest time between a suspicion and a verdict."""
+        """Return the shortest time between a suspicion and a verdict."""
         return 4 * log10(max(10, members)) * self.probe_interval_s
 
 
@@ -125,9 +125,13 @@ INTERNET = GossipProfile(
     idle_s=60.0,
 )
 
-INTERNET_ROUND_TRIP_S = 0.04  # five of them and one resent packet use up nearly all of LAN's `indirect_s`
+INTERNET_ROUND_TRIP_S = 0.04  # five such round trips and one resent packet use up nearly all of LAN's `indirect_s`
 
 
 def choose_profile(current: GossipProfile, round_trip_s: float) -> GossipProfile:
-    """The profile for the longest round trip to a neighbour; back to LAN only at half the threshold."""
-    return INTERNET if round_trip_s >= INTERNET_ROUND_TRIP_S / (2 if current is INTERNET else 1) else LAN
+    """Choose the profile for the longest round trip to a neighbour.
+
+    A node that uses INTERNET returns to LAN only below half the threshold.
+    """
+    threshold_s = INTERNET_ROUND_TRIP_S / 2 if current is INTERNET else INTERNET_ROUND_TRIP_S
+    return INTERNET if round_trip_s >= threshold_s else LAN
