@@ -26,18 +26,27 @@ logger = logging.getLogger(__name__)
 def plan_admin_token_commands(
     state: ClusterState, node: str, own_digest: str | None, *, leads: bool
 ) -> tuple[CommandPayload, ...]:
-    """What a voter writes to the state; `own_digest` is that of its admin token, None if it has no token."""
-    current = state.admin_token
-    me = state.members.get(node)
-    if me is None:
+    """Return the commands with which a voter brings the cluster's admin token up to date.
+
+    `own_digest` is the digest of the voter's own admin token, or None if it has no token.
+    """
+    cluster_token = state.admin_token
+    own_record = state.members.get(node)
+    if own_record is None:
         return ()
-    set_token = () if own_digest is None else (SetAdminToken(digest=own_digest, node=node, session=me.session),)
-    if current is None:
+
+    set_token = () if own_digest is None else (SetAdminToken(digest=own_digest, node=node, session=own_record.session),)
+    if cluster_token is None:
         return set_token if leads and len(state.members) > 1 else ()
-    if current.digest == own_digest:
-        return set_token if leads and current.node != node else ()
-    if current.node == node or (leads and current.node not in state.members):
-        return (*set_token, RevokeAdminToken(digest=current.digest, node=current.node, session=current.session))
+    if cluster_token.digest == own_digest:
+        # The token stays the same, but the leader becomes its holder.
+        return set_token if leads and cluster_token.node != node else ()
+    if cluster_token.node == node or (leads and cluster_token.node not in state.members):
+        # The holder has another token now, or has left the cluster.
+        return (
+            *set_token,
+            RevokeAdminToken(digest=cluster_token.digest, node=cluster_token.node, session=cluster_token.session),
+        )
     return ()
 
 
@@ -58,7 +67,7 @@ class AdminTokenSync:
         await every(POLL_S, self.sync_token_digest, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def sync_token_digest(self) -> None:
-        """Write what has changed."""
+        """Propose the commands that bring the state's admin token up to date, if there are any."""
         if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.is_leader):
             return
         digest = await self._tokens.hash_own_admin_token()

@@ -29,7 +29,7 @@ PAUSE_S_MAX = 365 * 86_400.0
 PAUSE_ROUTE = "/cluster/pause"  # the leader's call to the node that is paused
 CALL_S = 8.0  # a node responds once its machine is free, which takes up to 5 s
 RESPONSE_BYTES_MAX = 1 << 14
-JOBS_MAX = 5  # that a response names
+JOBS_MAX = 5  # most jobs that a response names
 MB = 1e6
 
 
@@ -61,7 +61,7 @@ class MemberActionProgress(StateRecord):
 
 
 class MemberAdmin:
-    """Carries out admin requests about members; RequestError for one that is impossible says what to do instead."""
+    """Carries out admin requests about members. An impossible request raises RequestError, with advice."""
 
     def __init__(
         self, local: "LocalNode", voters: "VoterMonitor", exchange: "PeerFileExchange", calls: SignedRequestSender
@@ -77,6 +77,7 @@ class MemberAdmin:
         self._check_quorum_survives(node)
         if not member.draining:
             await self._write_command(Drain(node=node))
+
         waits = [*self._describe_pending_jobs(node), *self._describe_vote_handover(node)]
         waits = waits or await self._describe_uncopied_files(node)
         if waits:
@@ -100,12 +101,14 @@ class MemberAdmin:
         return await self._send_pause_request(node, SetPausedRequest(paused=False))
 
     async def remove(self, node: str, *, with_results: bool = False) -> MemberActionProgress:
-        """Forget a node, with its key; a voter first gives its place to another node, if there is one.
+        """Forget a node, with its key.
 
-        `with_results` also withdraws the games of a guest, which may have left before.
+        A voter first gives its place to another node, if there is one. `with_results` also withdraws the games of a
+        guest, which may have left before.
         """
         if with_results and node not in self._local.state.view_tokens:
             return await self._remove_guest_and_games(node)
+
         state = self._local.state
         is_draining = node not in state.view_tokens and self._require_member(node).draining
         self._check_quorum_survives(node)
@@ -116,6 +119,7 @@ class MemberAdmin:
                 await self._write_command(SetVoters(voters=self._other_voters(node)))
             waits = (f"{node} is handing over its vote",)
             return MemberActionProgress(node=node, done=False, text=f"{node} is being removed", waits=waits)
+
         await self._write_command(RemoveMember(node=node))
         return MemberActionProgress(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
@@ -125,6 +129,7 @@ class MemberAdmin:
             self._require_member(node)
         if not state.is_known_guest(node):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
+
         if state.find_node(node) is not None:
             await self._write_command(RemoveMember(node=node))
         reason = "it was removed manually, with its results"
@@ -139,17 +144,18 @@ class MemberAdmin:
         if (record := state.find_node(node)) is not None:
             return record
         names = {*state.members, *state.invitations, *state.view_tokens} - {node}
-        near = get_close_matches(node, names, n=1, cutoff=0.5)
-        advice = f"; did you mean {near[0]}?" if near else ""
+        close_names = get_close_matches(node, names, n=1, cutoff=0.5)
+        advice = f"; did you mean {close_names[0]}?" if close_names else ""
         raise RequestError(f"unknown node {node}{advice}", 404)
 
     def _check_quorum_survives(self, node: str) -> None:
-        """RequestError if the cluster could not continue without a node."""
+        """Raise RequestError if the cluster could not continue without `node`."""
         others = self._other_voters(node)
         if len(others) == len(self._local.state.acting_voters):
             return
+
         silent = self._local.silent_nodes
-        online = [it for it in others if it not in silent]
+        online = [voter for voter in others if voter not in silent]
         if not others:
             raise RequestError(
                 f"{node} is the last voter, and the cluster's state would be lost without it; start more nodes "
@@ -158,7 +164,7 @@ class MemberAdmin:
                 code="last_voter",
             )
         if 2 * len(online) <= len(others) and not self._replacement_voters(self._local.state):
-            missing = ", ".join(it for it in others if it in silent)
+            missing = ", ".join(voter for voter in others if voter in silent)
             raise RequestError(
                 f"removing {node} would leave the cluster without a majority, because {missing} is not "
                 "responding: restart or remove the unresponsive node first",
@@ -167,14 +173,14 @@ class MemberAdmin:
             )
 
     def _other_voters(self, node: str) -> tuple[str, ...]:
-        return tuple(it for it in self._local.state.acting_voters if it != node)
+        return tuple(voter for voter in self._local.state.acting_voters if voter != node)
 
     def _replacement_voters(self, state: ClusterState) -> list[str]:
-        """Nodes that VoterPolicy can make voters."""
+        """Return the responsive non-voters that VoterPolicy can make voters."""
         silent = self._local.silent_nodes
         return [
-            it.node for it in state.members.values()
-            if is_eligible_voter(it) and it.node not in state.voters and it.node not in silent
+            member.node for member in state.members.values()
+            if is_eligible_voter(member) and member.node not in state.voters and member.node not in silent
         ]  # fmt: skip
 
     def _describe_pending_jobs(self, node: str) -> list[str]:
@@ -183,17 +189,20 @@ class MemberAdmin:
         return [f"{', '.join(jobs[:JOBS_MAX])}{more} must finish"] if jobs else []
 
     def _describe_vote_handover(self, node: str) -> list[str]:
-        """Nothing if the node does not vote, or keeps its vote because no other node can take it over."""
+        """Describe the pending handover of a node's vote.
+
+        The list is empty if the node does not vote, or keeps its vote because no other node can take it over.
+        """
         state = self._local.state
         if node in state.voters:
-            return [f"{it} is taking over its vote" for it in self._replacement_voters(state)[:1]]
+            return [f"{successor} is taking over its vote" for successor in self._replacement_voters(state)[:1]]
         return [f"{node} is handing over its vote"] if node in self._voters.current_voters else []
 
     def _describe_must_stay_online(self, node: str) -> str:
-        """Which nodes must stay on while a drained voter that keeps its vote is off."""
+        """Return a clause that names the voters that must stay online while `node` is off, if there are any."""
         voters = self._local.state.voters
         silent = self._local.silent_nodes
-        online = [it for it in self._other_voters(node) if it not in silent]
+        online = [voter for voter in self._other_voters(node) if voter not in silent]
         is_needed = node in voters and len(online) == len(voters) // 2 + 1
         return f"; it keeps its vote, so {' and '.join(online)} must stay online in the meantime" if is_needed else ""
 
@@ -203,20 +212,20 @@ class MemberAdmin:
         files = await self._exchange.handover.list_unreplicated(node)
         if files is None:
             return [f"cannot fetch the file list from {node} yet"]
-        size_mb = sum(it.size_bytes for it in files) / MB
+        size_mb = sum(file.size_bytes for file in files) / MB
         text = f"other nodes are copying {len(files)} files that exist nowhere else ({size_mb:.1f} MB)"
         return [text] if files else []
 
     async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberActionProgress:
         body = request.model_dump_json().encode()
-        here = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
+        local_command = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
         try:
             content = await self._calls.request(
                 node, "POST", PAUSE_ROUTE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
             )
         except CallError as error:
             if not isinstance(error, CallRefusedError) or error.code != "not_found":
-                raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
+                raise RequestError(f"{error}; run this on that machine: {local_command}", 503) from None
             if request.paused:
                 text = f"{node} runs an earlier version, which cannot pause: drain it instead"
                 raise RequestError(text, 409) from None

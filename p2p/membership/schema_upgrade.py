@@ -18,17 +18,17 @@ from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.auth.schema_fence import SCHEMA_TOO_OLD
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.membership import upgrade_status as upgrade
+from p2p.membership import upgrade_status
 from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus, describe_blockers
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 
 SCHEMA_ROUTE = "/cluster/schema"
-PROBE_S = 3.0  # for all members together
-PROBES_MAX = 64  # at once
+PROBE_S = 3.0  # time limit for querying all members
+PROBES_MAX = 64  # most queries at once
 RESPONSE_BYTES_MAX = 1024
-CHECK_S = 5.0  # between two checks whether this node is too old
+CHECK_S = 5.0  # how often to check whether this node is too old
 
 
 class SchemaUpgrade:
@@ -45,7 +45,10 @@ class SchemaUpgrade:
         self._support.record(self._local.state, node, schema, time.monotonic())
 
     async def leader_lacks_schema(self, schema: int) -> bool:
-        """Whether the leader's release is known not to support a schema; False if the leader cannot be queried."""
+        """Return whether the leader's release is known not to support a schema.
+
+        Returns False if the leader cannot be queried.
+        """
         state = self._local.state
         leader = state.roles.get(LEADER)
         if state.schema_version >= schema or leader is None or leader.node == self._local.name:
@@ -56,29 +59,34 @@ class SchemaUpgrade:
         return supported is not None and supported < schema
 
     async def status(self) -> UpgradeStatus:
-        """The status of all members; queries those that have not called this node within a lease."""
+        """Return the status of all members. Queries those that have not called this node within a lease."""
         since = time.monotonic() - self._local.settings.jobs.lease_seconds
         unknown = {node for node, schema in self._member_schema_versions(since).items() if schema is None}
         await self._probe_schemas(unknown - self._local.silent_nodes.keys())
-        return upgrade.build_upgrade_status(self._local.state.schema_version, self._member_schema_versions(since))
+        return upgrade_status.build_upgrade_status(
+            self._local.state.schema_version, self._member_schema_versions(since)
+        )
 
     async def require_members_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
-        """The status; RequestError, which names them, if members prevent finalizing."""
+        """Return the upgrade status, or raise a RequestError that names the members that prevent finalizing."""
         status = await self.status()
         if blockers := describe_blockers(status.members, ignore_offline=ignore_offline):
             raise RequestError(f"the upgrade cannot be finalized yet. {blockers}", 409, code="members_not_ready")
         return status
 
     async def finalize(self, *, ignore_offline: bool) -> FinalizeResponse:
-        """Switch to the newest schema; idempotent. Only for the leader. StorageError if the outcome is unknown."""
+        """Switch the cluster to the newest schema, unless it already uses it. Call this only on the leader.
+
+        Raises StorageError if the outcome is unknown.
+        """
         if self._local.state.schema_version >= SCHEMA_NEWEST:
-            return upgrade.build_finalize_response(changed=False)
+            return upgrade_status.build_finalize_response(changed=False)
         status = await self.require_members_ready(ignore_offline=ignore_offline)
         result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
         if self._local.state.schema_version < SCHEMA_NEWEST:
             raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
-        offline = upgrade.members_with_status(status.members, "offline")
-        return upgrade.build_finalize_response(changed=result.accepted, ignored=offline)
+        offline = upgrade_status.members_with_status(status.members, "offline")
+        return upgrade_status.build_finalize_response(changed=result.accepted, ignored=offline)
 
     async def raise_when_outdated(self) -> None:
         """Raise RingriftError once a voter says that the cluster has been finalized by a later release."""
@@ -106,7 +114,9 @@ class SchemaUpgrade:
     async def _probe_schema(self, node: str) -> None:
         try:
             async with self._probe_slots:
-                response = upgrade.SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
+                response = upgrade_status.SupportedSchema.model_validate_json(
+                    await self._fetch_schema(node), extra="ignore"
+                )
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefusedError) and error.code == "not_found":  # the route came with schema 2
                 self.record_node_schema(node, 1)

@@ -8,7 +8,7 @@ from pydantic import Field, StrictBool
 from managers.state.records.base import StateRecord
 from managers.state.schema import FINALIZE_COMMAND, FINALIZE_HINT, SCHEMA_NEWEST
 
-NAMED_MAX = 20
+NAMED_MAX = 20  # most members that a message names
 Readiness = Literal["ready", "too_old", "offline"]
 
 
@@ -23,18 +23,18 @@ class MemberSchemaSupport(StateRecord):
 
     node: str
     status: Readiness
-    supported_schema: int | None  # None: offline
+    supported_schema: int | None  # None if the member is offline
 
 
 class UpgradeStatus(StateRecord):
     """The state schema of the cluster, and whether its members support the newest one."""
 
     schema_version: int
-    newest_schema: int  # that the responding node supports
+    newest_schema: int  # the newest schema that the responding node supports
     finalized: bool
     can_finalize: bool
     members: tuple[MemberSchemaSupport, ...]
-    text: str  # for people
+    text: str  # a summary for people
 
 
 class FinalizeRequest(StateRecord):
@@ -46,14 +46,14 @@ class FinalizeRequest(StateRecord):
 class FinalizeResponse(StateRecord):
     """The result of finalizing an upgrade."""
 
-    changed: bool  # False: it was finalized already
+    changed: bool  # False if it was finalized already
     schema_version: int
     ignored: tuple[str, ...] = ()  # offline members
-    text: str  # for people
+    text: str  # a summary for people
 
 
 def build_upgrade_status(schema_version: int, supported: Mapping[str, int | None]) -> UpgradeStatus:
-    """The status of a cluster; `supported` has each member's newest schema, or None if it is offline."""
+    """Return the status of a cluster. `supported` has each member's newest schema, or None if it is offline."""
     members = tuple(
         MemberSchemaSupport(node=node, status=_classify_readiness(schema), supported_schema=schema)
         for node, schema in sorted(supported.items())
@@ -77,7 +77,7 @@ def build_upgrade_status(schema_version: int, supported: Mapping[str, int | None
 
 
 def build_finalize_response(*, changed: bool, ignored: Sequence[str] = ()) -> FinalizeResponse:
-    """The response once the cluster uses the newest schema."""
+    """Return the response once the cluster uses the newest schema."""
     text = f"The cluster already uses state schema {SCHEMA_NEWEST}; nothing was changed."
     if changed:
         text = f"The upgrade is finalized: the cluster now uses state schema {SCHEMA_NEWEST}."
@@ -87,16 +87,17 @@ def build_finalize_response(*, changed: bool, ignored: Sequence[str] = ()) -> Fi
 
 
 def members_with_status(members: Sequence[MemberSchemaSupport], status: Readiness) -> list[str]:
-    """The names of the members with a status."""
+    """Return the names of the members with a status."""
     return [member.node for member in members if member.status == status]
 
 
 def describe_blockers(members: Sequence[MemberSchemaSupport], *, ignore_offline: bool = False) -> str:
-    """Which members prevent finalizing, and what to do about them; "" if none does."""
+    """Describe which members prevent finalizing, and what to do about them. Returns "" if none does."""
     sentences = []
     if too_old := members_with_status(members, "too_old"):
         sentences.append(f"Too old: {_join_names(too_old)}. Upgrade RingRift there first.")
-    if not ignore_offline and (offline := members_with_status(members, "offline")):
+    offline = members_with_status(members, "offline")
+    if offline and not ignore_offline:
         sentences.append(
             f"Offline, version unknown: {_join_names(offline)}. Start or remove offline members, or run "
             f"`{FINALIZE_COMMAND} --ignore-offline`."

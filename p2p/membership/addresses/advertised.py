@@ -12,7 +12,7 @@ PUBLISHED_MAX = 8  # as many as a member record holds
 
 
 def own_address_aliases(node: NodeSettings) -> frozenset[str]:
-    """The addresses by which a list of peers may name this node.
+    """Return the addresses by which a list of peers may name this node.
 
     A node at 127.0.0.2 is not the one at 127.0.0.1: several may have equal ports on one machine.
     """
@@ -26,58 +26,65 @@ def own_address_aliases(node: NodeSettings) -> frozenset[str]:
 
 
 def exclude_own_addresses(peers: Iterable[str], own: frozenset[str]) -> list[str]:
-    """The peers that are not this node itself."""
+    """Return the peers that are not this node itself."""
     return [peer for peer in peers if peer not in own]
 
 
 def configured_address(node: NodeSettings) -> str | None:
-    """HOST:PORT for others, as the settings name it; None if they do not and the node listens at every address."""
+    """Return the HOST:PORT that the settings give other nodes.
+
+    Returns None if the settings advertise nothing and the node listens on a wildcard address.
+    """
     if node.advertise is not None:
         return node.advertise
     return None if node.host in WILDCARD_HOSTS else f"{_bracket_ipv6(node.host)}:{node.port}"
 
 
 def candidate_addresses(node: NodeSettings, own: Iterable[str]) -> tuple[str, ...]:
-    """Addresses at which others may reach a node, apart from the one that its requests come from.
+    """Return the addresses at which others may reach a node, apart from the one that its requests come from.
 
-    `own` are entries of its list of peers that were found to be the node itself. The address in the settings comes
+    `own` are the entries of its list of peers that turned out to be the node itself. The address in the settings comes
     first.
     """
-    known = {*own_address_aliases(node), *own}
-    listed = [peer for peer in node.peers if peer in known]
-    configured = [it for it in (configured_address(node), provider_public_address(node.port)) if it is not None]
+    own_addresses = {*own_address_aliases(node), *own}
+    listed = [peer for peer in node.peers if peer in own_addresses]
+    configured = [
+        address for address in (configured_address(node), provider_public_address(node.port)) if address is not None
+    ]
     return tuple(dict.fromkeys([*configured, *listed]))[:PUBLISHED_MAX]
 
 
 def advertised_addresses(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, ...]:
-    """The addresses in the member record of a node, the best first; none for a node without a port.
+    """Return the addresses for a node's member record, the best first. A node without a port has none.
 
-    `reached` are those at which others have reached it. None: no node could try yet, so it is the one that the provider
-    reports, or the host name.
+    `reached` are the addresses at which others have reached the node, or None if no node could try yet. With neither
+    those nor a configured address, the result is the address that the provider reports, or the host name.
     """
     if not node.port:
         return ()
     address = configured_address(node)
     if address is None and reached is None:
         return (provider_public_address(node.port) or f"{default_node_id()}:{node.port}",)
-    return tuple(dict.fromkeys([*([] if address is None else [address]), *(reached or ())]))[:PUBLISHED_MAX]
+    configured = [] if address is None else [address]
+    return tuple(dict.fromkeys([*configured, *(reached or ())]))[:PUBLISHED_MAX]
 
 
 def own_raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
-    """HOST:PORT for other voters, by the addresses in the node's record; "" if it cannot vote."""
+    """Return the HOST:PORT that other voters dial, which is the first of `addresses`, or "" for a non-voter."""
     return addresses[0] if node.raft_enabled and not node.non_voter and addresses else ""
 
 
-def member_raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
-    """Where other voters may reach a member, the best first; `found` is an address at which it has just responded.
+def member_raft_addresses(member: Member, responded_at: str | None) -> tuple[str, ...]:
+    """Return the addresses at which other voters may reach a member, the best first.
 
-    Nodes of release 4229e15 use a separate port for this, the next one after the node's.
+    `responded_at` is an address at which the member has just responded, if any. Nodes of release 4229e15 use a separate
+    port for Raft, the next one after the node's.
     """
-    known = (*([] if found is None else [found]), member.raft_address, *member.addresses)
-    if found is not None and member.raft_address not in {"", *member.addresses}:
-        host, _, port = found.rpartition(":")
-        known = (f"{host}:{int(port) + 1}", *known)
-    return tuple(dict.fromkeys(it for it in known if it))
+    addresses = [responded_at, member.raft_address, *member.addresses]
+    if responded_at is not None and member.raft_address not in {"", *member.addresses}:
+        host, _, port = responded_at.rpartition(":")
+        addresses.insert(0, f"{host}:{int(port) + 1}")
+    return tuple(dict.fromkeys(address for address in addresses if address))
 
 
 def _bracket_ipv6(host: str) -> str:

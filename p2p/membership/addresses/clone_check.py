@@ -13,20 +13,22 @@ from managers.machine.node_store import Json
 from p2p.membership.addresses.dial_back import OWN_NONCE_PREFIX, KeyProofRequester, find_proven_addresses
 from ringrift_core.errors import RingriftError
 
-ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run
+ADDRESSES_FACT = "addresses"  # the addresses at which others reached the node in its last run
 CLONE_CODE = "twin"  # code of the leader's refusal
 CLONE_ADVICE = "to add another node, start it with an empty --data-dir; to move the node here, stop the original first"
 
 
 def last_run_addresses(facts: Mapping[str, Json]) -> list[str]:
-    """The addresses of a node's last run, from its stored facts."""
+    """Return the addresses of a node's last run, from its stored facts."""
     stored = facts.get(ADDRESSES_FACT)
-    return [str(it) for it in stored] if isinstance(stored, list) else []
+    return [str(address) for address in stored] if isinstance(stored, list) else []
 
 
 async def require_no_running_clone(
     addresses: Iterable[str], public_key: str, prover: KeyProofRequester, data_dir: Path
 ) -> None:
     """Raise a RingriftError if another process with the key of this node responds at one of these addresses."""
-    if found := await find_proven_addresses(prover, public_key, addresses, OWN_NONCE_PREFIX):
-        raise RingriftError(f"{data_dir} is a copy: its node is already running at {found[0]}; {CLONE_ADVICE}")
+    if clone_addresses := await find_proven_addresses(prover, public_key, addresses, OWN_NONCE_PREFIX):
+        raise RingriftError(
+            f"{data_dir} is a copy: its node is already running at {clone_addresses[0]}; {CLONE_ADVICE}"
+        )

@@ -23,10 +23,11 @@ from p2p.transport.request_source import is_loopback, normalize_address
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 
-DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
+DOMAIN = b"ringrift-reach/1"  # signed too, so that no signature made for another purpose is valid here
 NONCE_BYTES = 16
-OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)  # of the nonces with which this process searches for its clone
-NAMED_MAX = 8  # addresses that a request names
+# Marks the nonces with which this process searches for its clone.
+OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)
+NAMED_MAX = 8  # most addresses that a request may name
 UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
 PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
@@ -38,8 +39,8 @@ class DialBackRequest(StateRecord):
     """A node's request to try at which addresses it can be reached."""
 
     public_key: Annotated[PublicKey, Field(min_length=1)]
-    port: Annotated[int, Field(ge=1, le=65_535)]  # that it listens at
-    addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX)] = ()  # that it may be called
+    port: Annotated[int, Field(ge=1, le=65_535)]  # the port on which the caller listens
+    addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX)] = ()  # further addresses to try
 
 
 class DialBackResponse(StateRecord):
@@ -64,7 +65,10 @@ class KeyProofRequester(Protocol):
     """Calls by address without a credential (join/client.py)."""
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
-        """Ask the node at an address, which should have this key, to sign a nonce; PeerError if that fails."""
+        """Ask the node at an address, which should have this key, to sign a nonce.
+
+        Raises PeerError if that fails.
+        """
 
 
 def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
@@ -73,7 +77,7 @@ def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
 
 
 def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -> bool:
-    """Whether a proof is the signature of this nonce by this key."""
+    """Return whether a proof is the signature of this nonce by this key."""
     try:
         content = _build_signed_bytes(request.nonce)
         return verify_signature(decode_base64url(public_key), content, decode_base64url(proof.signature))
@@ -82,14 +86,17 @@ def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -
 
 
 def list_dial_back_addresses(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
-    """The addresses to try for a request that comes from the host `caller`; `known` are those that may be dialled."""
-    named = [it for it in request.addresses if it in known or _is_same_host(it, caller)]
+    """Return the addresses to try for a request that comes from the host `caller`.
+
+    `known` are those that may be dialled.
+    """
+    named = [address for address in request.addresses if address in known or _is_same_host(address, caller)]
     try:
         host = ipaddress.ip_address(caller)
     except ValueError:  # the Unix socket has no host
         return tuple(named)
-    there = f"[{host}]:{request.port}" if host.version == 6 else f"{host}:{request.port}"
-    return tuple(dict.fromkeys([*named, there]))
+    caller_address = f"[{host}]:{request.port}" if host.version == 6 else f"{host}:{request.port}"
+    return tuple(dict.fromkeys([*named, caller_address]))
 
 
 class DialBackService:
@@ -98,24 +105,33 @@ class DialBackService:
     def __init__(
         self, prover: KeyProofRequester, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
     ) -> None:
-        """`known` returns addresses that this node may dial to look for the owner of a public key."""
+        """Create the service with a full rate limit budget.
+
+        `known` returns addresses that this node may dial to look for the owner of a public key.
+        """
         self._prover = prover
         self._known = known
         self._monotonic = monotonic
         self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
     async def dial_back(self, request: DialBackRequest, caller: str) -> DialBackResponse:
-        """The addresses at which the caller proves its key; BusyError after too many requests."""
+        """Return the addresses at which the caller proves its key.
+
+        Raises BusyError after too many requests.
+        """
         if not self._budget.try_acquire(caller, self._monotonic()):
             raise BusyError("too many address checks; try again later")
-        tried = list_dial_back_addresses(request, caller, {*self._known(request.public_key)})
-        return DialBackResponse(addresses=await find_proven_addresses(self._prover, request.public_key, tried))
+        candidates = list_dial_back_addresses(request, caller, {*self._known(request.public_key)})
+        return DialBackResponse(addresses=await find_proven_addresses(self._prover, request.public_key, candidates))
 
 
 async def find_proven_addresses(
     prover: KeyProofRequester, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
 ) -> tuple[str, ...]:
-    """The addresses at which the node proves its key now; all are tried at once, each nonce with this prefix."""
+    """Return the addresses at which the node proves its key now.
+
+    All are tried at once, each nonce with this prefix.
+    """
 
     async def is_proven(address: str) -> bool:
         request = KeyProofRequest(nonce=nonce_prefix + secrets.token_hex(NONCE_BYTES)[len(nonce_prefix) :])
@@ -124,13 +140,13 @@ async def find_proven_addresses(
         except RingriftError:
             return False
 
-    tried = tuple(addresses)
-    found = await asyncio.gather(*map(is_proven, tried))
-    return tuple(address for address, it in zip(tried, found, strict=True) if it)
+    candidates = tuple(addresses)
+    results = await asyncio.gather(*map(is_proven, candidates))
+    return tuple(address for address, has_proof in zip(candidates, results, strict=True) if has_proof)
 
 
 async def is_member_at_address(prover: KeyProofRequester, member: Member, address: str) -> bool:
-    """Whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
+    """Return whether a member proves its key at an address, or is a node of 0.1.0, which signs no nonces."""
     request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
         proof = await prover.request_key_proof(address, request, member.public_key)
@@ -140,19 +156,23 @@ async def is_member_at_address(prover: KeyProofRequester, member: Member, addres
 
 
 async def merge_dial_back_results(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
-    """Combine the responses of several nodes, the address that most have reached first; None if no node could try."""
-    responses = await asyncio.gather(*(_await_or_none(it) for it in requests))
-    tried = [it.addresses for it in responses if it is not None]
-    return rank_by_frequency(tried) if tried else None
+    """Await several dial-back requests, and return the addresses that were reached, the most often reached first.
+
+    Returns None if no node could try.
+    """
+    responses = await asyncio.gather(*(_await_or_none(request) for request in requests))
+    address_lists = [response.addresses for response in responses if response is not None]
+    return rank_by_frequency(address_lists) if address_lists else None
 
 
-def rank_by_frequency(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
+def rank_by_frequency(address_lists: Sequence[Sequence[str]]) -> tuple[str, ...]:
     """Sort addresses by the number of nodes that have reached them, the highest first."""
-    return tuple(address for address, _ in Counter(it for addresses in found for it in addresses).most_common())
+    counts = Counter(address for addresses in address_lists for address in addresses)
+    return tuple(address for address, _ in counts.most_common())
 
 
 async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackResponse | None:
-    """The response; None if the node does not respond, is busy, or has a version that cannot try."""
+    """Return the response, or None if the node does not respond, is busy, or has a version that cannot try."""
     try:
         return await request
     except RingriftError:
@@ -165,4 +185,4 @@ def _is_same_host(address: str, caller: str) -> bool:
 
 
 def _build_signed_bytes(nonce: str) -> bytes:
-    return b"".join(struct.pack(">I", len(it)) + it for it in (DOMAIN, bytes.fromhex(nonce)))
+    return b"".join(struct.pack(">I", len(field)) + field for field in (DOMAIN, bytes.fromhex(nonce)))

@@ -25,11 +25,11 @@ from p2p.transport.client.signed_calls import CallError
 from p2p.transport.relay_client import RelayClient
 from ringrift_core.config.node_section import NodeSettings
 
-POLL_S = 5.0  # between two checks while the addresses are unconfirmed
+POLL_S = 5.0  # the time between two checks while the addresses are unconfirmed
 HEALTHY_SKIPS = 12  # checks that are skipped after one that found nothing wrong
 POLL_TIMEOUT_S = 60.0
 FAILURES_NEEDED = 2  # checks in a row that must find the same mismatch
-QUERIED_MAX = 3  # members at once; one while the addresses are confirmed
+QUERIED_MAX = 3  # most members that one check asks; only one while the addresses are confirmed
 REQUEST_S = 5.0
 RESPONSE_BYTES_MAX = 1 << 14
 
@@ -50,7 +50,10 @@ class OwnAddressMonitor:
         save_addresses: SaveAddresses,
         relays: RelayClient,
     ) -> None:
-        """`save_addresses` stores the new addresses for the next member record, durably by the time it returns."""
+        """Create the monitor of one node.
+
+        `save_addresses` stores the new addresses for the next member record, durably by the time it returns.
+        """
         self._node = node
         self._public_key = public_key
         self._calls = calls
@@ -67,7 +70,7 @@ class OwnAddressMonitor:
         self.health_conditions: tuple[Condition, ...] = ()
 
     def needs_relays(self) -> bool:
-        """Whether some members cannot dial this node."""
+        """Return whether some members cannot dial this node."""
         own = self._source.state.members.get(self._node.node_id)
         return own is not None and (not own.addresses or bool(self._unreached & self._source.state.members.keys()))
 
@@ -75,18 +78,21 @@ class OwnAddressMonitor:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
         state = self._source.state
         name = self._node.node_id
-        own = state.members.get(name)
+        own_record = state.members.get(name)
         others = sorted(state.members.keys() - {name})
-        if self._skips_left or own is None or not others or not self._node.port:
+        if self._skips_left or own_record is None or not others or not self._node.port:
             self._skips_left = max(0, self._skips_left - 1)
             return
-        names = tuple(dict.fromkeys((*own.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
-        request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
+
+        candidates = tuple(dict.fromkeys((*own_record.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
+        request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=candidates)
         members = self._choose_dial_back_members(others)
         reached = await merge_dial_back_results(self._request_dial_back(member, request) for member in members)
-        self._is_confirmed = bool(set(reached or ()) & set(own.addresses))
+
+        self._is_confirmed = bool(set(reached or ()) & set(own_record.addresses))
         if reached is None:  # they are starting, or of a version that cannot try: back off
-            self._silence = self._skips_left = min(HEALTHY_SKIPS, self._silence + 1)
+            self._silence = min(HEALTHY_SKIPS, self._silence + 1)
+            self._skips_left = self._silence
             return
         if self._is_confirmed:
             self._mismatches = 0
@@ -96,23 +102,27 @@ class OwnAddressMonitor:
             return
         self._mismatches += 1
         if self._mismatches >= FAILURES_NEEDED:
-            await self._handle_mismatch(own.addresses, reached, names)
+            await self._handle_mismatch(own_record.addresses, reached, candidates)
 
-    async def _handle_mismatch(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
+    async def _handle_mismatch(
+        self, recorded: Sequence[str], reached: tuple[str, ...], candidates: Sequence[str]
+    ) -> None:
+        """Report that nobody reaches this node, or store its new addresses and ask for a new session."""
         if not reached:
             is_relayed = self._relays.parked > 0
-            condition = unreachable_condition(self._node, names, is_relayed=is_relayed)
+            condition = unreachable_condition(self._node, candidates, is_relayed=is_relayed)
             if condition not in self.health_conditions:
                 logger.warning("%s", condition.summary)
             self.health_conditions = (condition,)
             self._skips_left = HEALTHY_SKIPS if is_relayed else 0
             return
-        known = ", ".join(recorded) or "none"
+
+        recorded_text = ", ".join(recorded) or "none"
         logger.warning(
             "other nodes reach this one at %s, but its member record lists %s: starting a new session to update "
             "the record",
             ", ".join(reached),
-            known,
+            recorded_text,
         )
         await self._save_addresses(reached)
         self.moved.set()
@@ -121,32 +131,36 @@ class OwnAddressMonitor:
         """Choose the members to ask, different ones each time."""
         count = 1 if self._is_confirmed else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
-        some = [others[(first + offset) % len(others)] for offset in range(count)]
+        members = [others[(first + offset) % len(others)] for offset in range(count)]
         self._turn += count
-        return some
+        return members
 
     async def _request_dial_back(self, member: str, request: DialBackRequest) -> DialBackResponse:
         path = "/cluster/reach"
         body = request.model_dump_json().encode()
         reply = await self._calls.request(member, "POST", path, body, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
         try:
-            reached = DialBackResponse.model_validate_json(reply)
+            response = DialBackResponse.model_validate_json(reply)
         except ValidationError:
             raise CallError(member, "it appears to run another version of RingRift") from None
-        (self._unreached.discard if reached.addresses else self._unreached.add)(member)
-        return reached
+        if response.addresses:
+            self._unreached.discard(member)
+        else:
+            self._unreached.add(member)
+        return response
 
 
 def unreachable_condition(node: NodeSettings, tried: Sequence[str], *, is_relayed: bool = True) -> Condition:
-    """The warning for the user if no other node reaches this one, except perhaps through a relay."""
+    """Return the warning for the user if no other node reaches this one, except perhaps through a relay."""
     addresses = f" at {', '.join(tried)}, nor" if tried else ""
-    named = "" if node.tls_cert is None else "; this node's certificate must be valid for that address"
-    follows = "it still works through relays, but cannot vote" if is_relayed else "its games do not count"
+    certificate_note = "" if node.tls_cert is None else "; this node's certificate must be valid for that address"
+    consequence = "it still works through relays, but cannot vote" if is_relayed else "its games do not count"
     return Condition(
         type=ConditionType.NODE_UNREACHABLE,
         severity=Severity.INFO if is_relayed else Severity.WARNING,
-        message=f"no other node can reach this one{addresses} at its outbound address, on port {node.port}: {follows}.",
+        message=f"no other node can reach this one{addresses} at its outbound address, on port {node.port}: "
+        f"{consequence}.",
         remedy=f"To fix this, open port {node.port} on this machine to the other nodes, or advertise a reachable "
-        f"address: --advertise HOST:PORT{named}",
+        f"address: --advertise HOST:PORT{certificate_note}",
         node=node.node_id,
     )

@@ -20,11 +20,12 @@ class MovedVoterFinder:
     """Finds moved voters for one node; call `locate_voters` often."""
 
     def __init__(self, peers: Sequence[str], prover: KeyProofRequester, source: StateSource) -> None:
-        """`peers` are the addresses in the settings."""
+        """Create a finder that searches `peers`, the addresses in the settings."""
         self._peers = peers
         self._prover = prover
         self._source = source
-        self._found: dict[str, tuple[Sequence[str], str]] = {}  # what the record named, and where it was found, by node
+        # By node: the addresses in its member record, and the address at which it was found.
+        self._moves: dict[str, tuple[Sequence[str], str]] = {}
 
     @property
     def new_addresses(self) -> Mapping[str, str]:
@@ -32,32 +33,35 @@ class MovedVoterFinder:
         members = self._source.state.members
         return {
             node: address
-            for node, (recorded, address) in self._found.items()
+            for node, (recorded, address) in self._moves.items()
             if node in members and members[node].addresses == recorded
         }
 
     async def locate_voters(self, missing: Collection[str]) -> None:
         """Look for the `missing` voters at those peers' addresses that are in no member record."""
         members = self._source.state.members
-        wanted = [members[node] for node in missing if node in members]
-        recorded = {address for it in members.values() for address in it.addresses}
-        unknown = [address for address in self._peers if address not in recorded]
-        if not wanted:
+        missing_voters = [members[node] for node in missing if node in members]
+        recorded_addresses = {address for member in members.values() for address in member.addresses}
+        unknown_addresses = [address for address in self._peers if address not in recorded_addresses]
+        if not missing_voters:
             return
+
         semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
         async def probe(address: str) -> None:
             async with semaphore:
-                member = await self._identify_member_at(address, wanted)
+                member = await self._identify_member_at(address, missing_voters)
             if member is not None:
-                self._found[member.node] = member.addresses, address
+                self._moves[member.node] = member.addresses, address
 
-        await asyncio.gather(*(probe(address) for address in unknown))
+        await asyncio.gather(*(probe(address) for address in unknown_addresses))
 
-    async def _identify_member_at(self, address: str, wanted: Sequence[Member]) -> Member | None:
+    async def _identify_member_at(self, address: str, voters: Sequence[Member]) -> Member | None:
         request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
         try:
             proof = await self._prover.request_key_proof(address, request)
         except RingriftError:
             return None
-        return next((it for it in wanted if it.public_key and is_valid_proof(it.public_key, request, proof)), None)
+        return next(
+            (voter for voter in voters if voter.public_key and is_valid_proof(voter.public_key, request, proof)), None
+        )

@@ -1,7 +1,7 @@
 """JoinAdmission: a member admits a node to the cluster, based on a record that the node has signed with its key.
 
 The signature covers the receiver, the time, a nonce and the record, so a request is valid once, for one member, for a
-short time. The guard has already checked the cluster token. In the state each node name belongs to one key.
+short time. The auth middleware has already checked the cluster token. In the state each node name belongs to one key.
 """
 
 import hashlib
@@ -24,7 +24,7 @@ from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verif
 from p2p.auth.refusal import Refusal
 from p2p.auth.request_signatures import NONCE_BYTES, TIMESTAMP
 from p2p.auth.schema_fence import check_schema_support
-from p2p.membership.join import bootstrap as decision
+from p2p.membership.join import bootstrap
 from p2p.membership.join.bootstrap import NodeInfo, NodeName
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
@@ -34,9 +34,9 @@ if TYPE_CHECKING:  # commands import the records of this file, and must start qu
     from managers.local_node import LocalNode
     from p2p.membership.voters.monitor import VoterMonitor
 
-DOMAIN = b"ringrift-join/1"  # no signature for anything else is one for a request to join
+DOMAIN = b"ringrift-join/1"  # signed too, so that no signature made for another purpose is valid here
 SKEW_S = 60.0
-NONCES_MAX = 4096  # that are remembered for as long as they are valid
+NONCES_MAX = 4096  # most unexpired nonces that are remembered
 RECORD_CHARS_MAX = 8192
 PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
@@ -66,7 +66,7 @@ class MemberInfo(StateRecord):
 class JoinResponse(StateRecord):
     """The answer to an admitted node: its session, the cluster's state version, voters and members."""
 
-    node: NodeName  # that responds
+    node: NodeName  # the node that responds
     cluster_id: ClusterId
     epoch: Count
     version: Count
@@ -86,7 +86,7 @@ class JoinRefusedError(RingriftError):
 
 
 def sign_join_request(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinRequest:
-    """Sign a join request to the member `audience` at unix time `now`; `nonce` is 12 random bytes, never reused."""
+    """Sign a join request to the member `audience` at unix time `now`. `nonce` is 12 random bytes, never reused."""
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
     unsigned = JoinRequest(
@@ -105,34 +105,36 @@ class JoinAdmission:
     def __init__(
         self, node: "LocalNode", voters: "VoterMonitor", wall: Callable[[], float], monotonic: Callable[[], float]
     ) -> None:
-        """`wall` gives unix seconds."""
+        """Create the admission of one member. `wall` returns unix seconds."""
         self._node = node
         self._voters = voters
         self._wall = wall
         self._monotonic = monotonic
-        self._process_id = secrets.token_hex(decision.PROCESS_ID_BYTES)
+        self._process_id = secrets.token_hex(bootstrap.PROCESS_ID_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
         self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
     def node_info(self) -> NodeInfo:
-        """This node's name and cluster id, and the members that admit nodes, with addresses."""
+        """Return this node's name and cluster id, and the members that admit nodes, with addresses."""
         name = self._node.name
         state = self._node.state
-        contacts = decision.list_voter_contacts(state)
+        contacts = bootstrap.list_voter_contacts(state)
         return NodeInfo(node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts)
 
     async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> JoinResponse:
-        """Check a request that came from `address` and add the node to the cluster; JoinRefusedError if that fails.
+        """Check a request that came from `address` and add the node to the cluster.
 
-        `schema` is the newest state schema that the node supports.
+        Raises JoinRefusedError if that fails. `schema` is the newest state schema that the node supports.
         """
         if (refusal := self._validate_request(request, address)) is not None:
             raise JoinRefusedError(refusal)
         record = Join.model_validate_json(request.record)
         self._require_schema(record.node, schema)
+
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
             raise JoinRefusedError(self._check_name_conflicts(record) or Refusal("refused", 409, result.reason))
+
         state = self._node.state
         warning = f"{record.node} runs another version of the game rules, so it gets no jobs"
         return JoinResponse(
@@ -154,12 +156,15 @@ class JoinAdmission:
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         if not self._voters.is_voter:
             return Refusal("not_voter", 409, f"{self._node.name} is not a voter: ask one of the contacts that it lists")
+
         try:
             record = Join.model_validate_json(request.record)
-            signature, key = decode_base64url(request.signature), decode_base64url(record.public_key)
+            signature = decode_base64url(request.signature)
+            key = decode_base64url(record.public_key)
             nonce = decode_base64url(request.nonce)
         except (ValidationError, ValueError):
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
+
         if not key or len(nonce) != NONCE_BYTES or not verify_signature(key, _build_signed_bytes(request), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if request.audience != self._node.name:
@@ -170,7 +175,10 @@ class JoinAdmission:
         return self._check_replay(request) or _check_protocol_version(record) or self._check_name_conflicts(record)
 
     def _require_schema(self, node: str, schema: int) -> None:
-        """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
+        """Raise JoinRefusedError if a node is too old for the cluster's schema.
+
+        Only the leader's refusal is final. The node thus goes on to the leader, whose `/advice` should name it.
+        """
         state = self._node.state
         if (refusal := check_schema_support(node, schema, state.schema_version)) is not None:
             self._node.membership.schemas.record(state, node, schema, self._monotonic())
@@ -178,36 +186,38 @@ class JoinAdmission:
 
     def _check_replay(self, request: JoinRequest) -> Refusal | None:
         now = self._wall()
-        at = float(request.timestamp)
+        sent_at = float(request.timestamp)
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
-        if abs(at - now) > SKEW_S:
-            text = f"the clocks differ by {at - now:+.0f} s; synchronize both with a time server"
+
+        if abs(sent_at - now) > SKEW_S:
+            text = f"the clocks differ by {sent_at - now:+.0f} s; synchronize both with a time server"
             return Refusal("clock_off", 401, text, {"server_time": now})
         if request.nonce in self._nonces:
             return Refusal("replayed", 401, "this request was already received and is rejected as a replay")
         if len(self._nonces) >= NONCES_MAX:
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
-        self._nonces[request.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
+        self._nonces[request.nonce] = sent_at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
     def _check_name_conflicts(self, record: Join) -> Refusal | None:
-        """The refusal if the state does not allow this record: the name has another key, or a later session."""
+        """Return a refusal if the cluster is full, or the name has another key or has already used the session."""
         state = self._node.state
-        known = state.members.get(record.node)
-        if known is None:
+        member = state.members.get(record.node)
+        if member is None:
             if state.member_and_token_count >= MEMBERS_MAX:
                 return Refusal("too_many_members", 503, f"the cluster already has the maximum of {MEMBERS_MAX} members")
             return None
-        if known.public_key not in {"", record.public_key}:
+
+        if member.public_key not in {"", record.public_key}:
             text = (
                 f"the name {record.node} is already in use: choose another (--node-id), or restore that node's "
                 f"identity/node.key; if its data is lost, run `ringrift-p2p nodes remove {record.node}` on a member"
             )
             return Refusal("other_key", 409, text)
-        if known.session >= record.session:
-            text = f"{record.node} has already started session {known.session}"
-            return Refusal("old_session", 409, text, {"session": float(known.session)})
+        if member.session >= record.session:
+            text = f"{record.node} has already started session {member.session}"
+            return Refusal("old_session", 409, text, {"session": float(member.session)})
         return None
 
 
@@ -224,17 +234,17 @@ def _check_protocol_version(record: Join) -> Refusal | None:
 
 
 def _list_member_infos(state: ClusterState) -> list[MemberInfo]:
-    first = decision.admitting_nodes(state)
-    names = [*first, *(node for node in state.members if node not in first and not state.is_guest(node))]
+    admitting = bootstrap.admitting_nodes(state)
+    names = [*admitting, *(node for node in state.members if node not in admitting and not state.is_guest(node))]
     return [
-        MemberInfo(node=node, addresses=member.addresses, public_key=member.public_key, voter=node in first)
+        MemberInfo(node=node, addresses=member.addresses, public_key=member.public_key, voter=node in admitting)
         for node in names[:MEMBERS_LISTED_MAX]
         if (member := state.members.get(node)) is not None
     ]
 
 
 def _build_signed_bytes(request: JoinRequest) -> bytes:
-    """The domain and every field, each after its length in four bytes."""
+    """Return the bytes that are signed: DOMAIN and every field, each prefixed with its length in four bytes."""
     texts = (request.audience, request.timestamp, request.nonce)
     fields = (DOMAIN, hashlib.sha256(request.record.encode()).digest(), *(text.encode() for text in texts))
-    return b"".join(struct.pack(">I", len(it)) + it for it in fields)
+    return b"".join(struct.pack(">I", len(field)) + field for field in fields)

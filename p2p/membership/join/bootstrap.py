@@ -29,7 +29,7 @@ from ringrift_core.config.node_section import NODE_NAME, PEERS_MAX
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]
 CONTACTS_MAX = 64
-PROCESS_ID_BYTES = 8  # of the random id of a process in its `NodeInfo`
+PROCESS_ID_BYTES = 8  # the size of a process's random id in its `NodeInfo`
 NOBODY_REACHED = (
     "start the other nodes; if they are running, open the port on one of them, or start that node with "
     "--advertise HOST:PORT"
@@ -54,10 +54,11 @@ class NodeInfo(StateRecord):
     """A node's name, the cluster that it is in or has adopted, and voters that can be asked to admit a node."""
 
     node: NodeName
-    life: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # random: two nodes of one name are told apart
-    cluster_id: ClusterId | None = None  # that it is in
-    adopted: AdoptedClusterId | None = None  # that it waits for
-    contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)] = ()  # of that cluster's voters
+    # A random process id, which tells two nodes of one name apart.
+    life: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
+    cluster_id: ClusterId | None = None  # the cluster that the node is in
+    adopted: AdoptedClusterId | None = None  # the cluster that the node is waiting for
+    contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)] = ()  # the voters of its cluster
 
 
 class FoundOrJoin(StrEnum):
@@ -74,7 +75,7 @@ class BootstrapResult:
     kind: FoundOrJoin
     cluster_id: str
     contacts: tuple[NodeContact, ...] = ()
-    session: int = 0  # in which it was admitted; 0: it was not yet
+    session: int = 0  # the session in which the node was admitted; 0 until then
 
 
 # ---- events ----
@@ -107,7 +108,7 @@ class ClusterIdProposed:
 
     adoption: AdoptedClusterId
     ticket: int
-    address: str = ""  # at which lists of peers name it; "" if it does not know
+    address: str = ""  # the proposer's address in the lists of peers; "" if it does not know it
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,9 +175,9 @@ BootstrapEffect = QueryPeer | SaveAdoptedId | SendNodeInfo | CheckReachability |
 class BootstrapTiming:
     """The intervals of the bootstrap, in seconds."""
 
-    round_s: float = 1.0  # between two queries to a peer
-    fresh_s: float = 5.0  # as long as a response counts
-    turn_s: float = 5.0  # between the turns of two nodes to propose
+    round_s: float = 1.0  # the time between two queries to a peer
+    fresh_s: float = 5.0  # how long a response counts
+    turn_s: float = 5.0  # the time between two nodes' turns to propose
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,16 +186,18 @@ class BootstrapInput:
 
     node: str
     process_id: str
-    peers: tuple[str, ...]  # addresses; its own may be among them
-    expect: int | None  # nodes that must adopt an id to found it, itself included; None: a majority; 0: only joins
-    new_id: str  # random: what it would propose
-    jitter: float  # from 0 to 1, drawn once: keeps turns apart
-    contacts: tuple[str, ...] = ()  # further addresses, of an earlier run, which count for no majority
-    address: str = ""  # at which the lists of peers name this node; "" if they do not, or it cannot tell
+    peers: tuple[str, ...]  # the peers' addresses, which may include the node's own
+    # How many nodes, including this one, must adopt an id to found it. None means a majority, and with 0 the node only
+    # joins.
+    expect: int | None
+    new_id: str  # the random cluster id that the node would propose
+    jitter: float  # a random number from 0 to 1 that keeps the turns of nodes apart
+    contacts: tuple[str, ...] = ()  # further addresses from an earlier run, which do not count towards a majority
+    address: str = ""  # this node's address in the lists of peers; "" if it is absent or unknown
 
 
 def bootstrap_quorum(peers: int, wanted: int | None) -> int:
-    """How many nodes must adopt an id: `wanted` if given, else a majority of this node and its `peers` others."""
+    """Return how many nodes must adopt an id: `wanted` if given, or else a majority of this node and its peers."""
     return (peers + 1) // 2 + 1 if wanted is None else wanted
 
 
@@ -218,12 +221,12 @@ class ClusterBootstrap:
     waits_for: str = "for its peers to respond"
     result: BootstrapResult | None = None
     own: set[str] = field(default_factory=set)  # addresses of the list at which this node has reached itself
-    reached: bool | None = None  # by other nodes; None: not tried yet
+    reached: bool | None = None  # whether other nodes reach this one; None until they have tried
     _reach_requested: bool = False
     _adopters: set[str] = field(default_factory=set)  # peers that have proposed what this node has adopted
     _peers: dict[str, _PeerState] = field(default_factory=dict)
     _saving: AdoptedClusterId | None = None
-    _tickets: list[int] = field(default_factory=list)  # of proposals that get their response once `_saving` is stored
+    _tickets: list[int] = field(default_factory=list)  # proposals that get their response once `_saving` is stored
     _quorum_since_s: float | None = None  # since when enough nodes reach each other
 
     def __post_init__(self) -> None:
@@ -246,22 +249,23 @@ class ClusterBootstrap:
 
     @property
     def node_info(self) -> NodeInfo:
-        """This node's info; it has an adoption only once it is on the disk."""
+        """This node's info. It has an adoption only once it is on the disk."""
         return NodeInfo(node=self.inputs.node, life=self.inputs.process_id, adopted=self.adopted)
 
     def step(self, now: float, event: BootstrapEvent) -> list[BootstrapEffect]:
-        """Process an event; return the effects to carry out."""
+        """Process an event, and return the effects to carry out."""
         effects: list[BootstrapEffect] = []
         match event:
             case PeerResponded(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.process_id):
                 self.own.add(address)
                 self._peers.pop(address, None)
-            case PeerResponded(address, info) if (peer := self._peers.get(address)) is not None:
+            case PeerResponded(address, info) if address in self._peers:
+                peer = self._peers[address]
                 peer.info = info
                 peer.heard_s = now
                 peer.error = ""
-            case PeerQueryFailed(address, reason) if (peer := self._peers.get(address)) is not None:
-                peer.error = reason
+            case PeerQueryFailed(address, reason) if address in self._peers:
+                self._peers[address].error = reason
             case ClusterIdProposed(adoption, ticket, address):
                 if adoption == self.adopted and address in self.inputs.peers:
                     self._adopters.add(address)
@@ -269,17 +273,20 @@ class ClusterBootstrap:
             case ReachabilityChecked(reached):
                 self.reached = reached
             case AdoptedIdSaved(adoption) if adoption == self._saving:
-                self.adopted, self._saving, self._adopters = adoption, None, set()
+                self.adopted = adoption
+                self._saving = None
+                self._adopters = set()
                 effects += [SendNodeInfo(ticket, self.node_info) for ticket in self._tickets]
                 self._tickets = []
             case _:
                 pass
+
         if self.result is None and self._saving is None:
             effects += self._decide_next_step(now)
         return effects
 
     def _handle_id_proposal(self, adoption: AdoptedClusterId, ticket: int) -> list[BootstrapEffect]:
-        """Adopt a proposed id if this node has none yet; respond once the adoption is on the disk."""
+        """Adopt a proposed id if this node has none yet. Respond once the adoption is on the disk."""
         if self._saving is not None:
             self._tickets.append(ticket)
             return []
@@ -299,12 +306,17 @@ class ClusterBootstrap:
         clusters = {info.cluster_id for info in infos.values() if info.cluster_id is not None}
         if clusters:
             return self._try_join(clusters, infos, now) or self._query_due_peers(now, None)
+
+        # No peer is in a cluster. A proposer founds its cluster, or gives way to one with a smaller name.
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
             effects = self._try_create_cluster(self.adopted) or self._yield_to_proposer(infos)
             return effects or self._query_due_peers(now, self.adopted)
+
+        # If the proposer has given up the adopted id, follow it to its new one.
         if self.adopted is not None and self._is_adopted_id_abandoned(self.adopted, infos):
-            theirs = infos[self.adopted.proposer].adopted
-            return self._query_due_peers(now, None) if theirs is None else self._request_id_save(theirs)
+            proposers_id = infos[self.adopted.proposer].adopted
+            return self._query_due_peers(now, None) if proposers_id is None else self._request_id_save(proposers_id)
+
         if self.adopted is not None:
             self.waits_for = (
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
@@ -318,18 +330,19 @@ class ClusterBootstrap:
         return self._query_due_peers(now, self.adopted)
 
     def _fresh_peer_infos(self, now: float) -> Mapping[str, NodeInfo]:
-        found: dict[str, tuple[float, NodeInfo]] = {}
+        """Return the latest info of each other node that has responded recently, by node name."""
+        latest_by_node: dict[str, tuple[float, NodeInfo]] = {}
         for peer in self._peers.values():
             if peer.info is None or peer.heard_s is None or now - peer.heard_s > self.timing.fresh_s:
                 continue
-            known = found.get(peer.info.node)
-            if peer.info.node != self.inputs.node and (known is None or known[0] < peer.heard_s):
-                found[peer.info.node] = peer.heard_s, peer.info
-        return {node: info for node, (_, info) in found.items()}
+            latest = latest_by_node.get(peer.info.node)
+            if peer.info.node != self.inputs.node and (latest is None or latest[0] < peer.heard_s):
+                latest_by_node[peer.info.node] = peer.heard_s, peer.info
+        return {node: info for node, (_, info) in latest_by_node.items()}
 
     @property
     def name_conflict_address(self) -> str | None:
-        """The address of another node with the same name as this one; None if there is none."""
+        """The address of another node with the same name as this one, or None if there is none."""
         node = self.inputs.node
         process_id = self.inputs.process_id
         for address, peer in self._peers.items():
@@ -338,48 +351,60 @@ class ClusterBootstrap:
         return None
 
     def _yield_to_proposer(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
-        """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
-        theirs = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
-        first = min(theirs, key=lambda it: it.proposer, default=None)
+        """Give up this node's proposal for that of the proposer with the smallest name, unless that is this node."""
+        proposals = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
+        first = min(proposals, key=lambda proposal: proposal.proposer, default=None)
         return [] if first is None or first.proposer > self.inputs.node else self._request_id_save(first)
 
     def _is_adopted_id_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
-        """Whether an id will never be founded: it is this node's own unfounded one, or its proposer has another."""
+        """Return whether an id may be given up, because this node proposed it or its proposer now has another."""
+        if adopted.proposer == self.inputs.node:
+            return True
         info = infos.get(adopted.proposer)
-        if adopted.proposer == self.inputs.node or info is None:
-            return adopted.proposer == self.inputs.node
-        elsewhere = {info.cluster_id, info.adopted and info.adopted.cluster_id} - {None}
-        return bool(elsewhere) and adopted.cluster_id not in elsewhere
+        if info is None:
+            return False
+        proposers_ids = {info.cluster_id, info.adopted and info.adopted.cluster_id} - {None}
+        return bool(proposers_ids) and adopted.cluster_id not in proposers_ids
 
     def _try_join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[BootstrapEffect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
         adopted = self.adopted
-        free = adopted is None or (adopted.cluster_id not in clusters and self._is_adopted_id_abandoned(adopted, infos))
-        wanted = sorted(clusters) if free or adopted is None else [adopted.cluster_id]
-        if len(wanted) > 1 or wanted[0] not in clusters:
-            found = ", ".join(sorted(clusters))
-            reason = "this one has adopted " + wanted[0] if adopted is not None else "they are never merged"
-            self.waits_for = f"for you to choose a cluster: the peers are in {found}; {reason} (ringrift-p2p doctor)"
+        is_free = adopted is None or (
+            adopted.cluster_id not in clusters and self._is_adopted_id_abandoned(adopted, infos)
+        )
+        candidate_ids = sorted(clusters) if is_free or adopted is None else [adopted.cluster_id]
+        if len(candidate_ids) > 1 or candidate_ids[0] not in clusters:
+            cluster_names = ", ".join(sorted(clusters))
+            reason = "this one has adopted " + candidate_ids[0] if adopted is not None else "they are never merged"
+            self.waits_for = (
+                f"for you to choose a cluster: the peers are in {cluster_names}; {reason} (ringrift-p2p doctor)"
+            )
             return []
-        if free and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
+
+        if is_free and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
             self.waits_for = f"for its peers to respond{self._describe_errors()}"
             return []
-        if free:
-            member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
-            return self._request_id_save(AdoptedClusterId(cluster_id=wanted[0], proposer=member))
+        cluster_id = candidate_ids[0]
+        if is_free:
+            member = next(node for node, info in infos.items() if info.cluster_id == cluster_id)
+            return self._request_id_save(AdoptedClusterId(cluster_id=cluster_id, proposer=member))
+
+        # The id is adopted and on the disk. Collect the members that can be asked for admission.
         contacts: dict[str, NodeContact] = {}
         for address, peer in self._peers.items():
-            if peer.info is not None and peer.info.cluster_id == wanted[0] and peer.heard_s is not None:
+            if peer.info is not None and peer.info.cluster_id == cluster_id and peer.heard_s is not None:
                 if now - peer.heard_s <= self.timing.fresh_s and peer.info.node != self.inputs.node:
                     contacts.setdefault(peer.info.node, NodeContact(node=peer.info.node, address=address))
                 for contact in peer.info.contacts:
                     contacts.setdefault(contact.node, contact)
-        return self._finish(BootstrapResult(FoundOrJoin.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
+        return self._finish(BootstrapResult(FoundOrJoin.FOLLOWER, cluster_id, tuple(contacts.values())[:CONTACTS_MAX]))
 
     def _try_create_cluster(self, adopted: AdoptedClusterId) -> list[BootstrapEffect]:
-        """Found the cluster when enough nodes have adopted its id; those that are silent by now still count."""
+        """Found the cluster when enough nodes have adopted its id. Those that are silent by now still count."""
         infos = (peer.info for peer in self._peers.values() if peer.info is not None)
-        unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.info is None}
+        unreached = {
+            address for address, peer in self._peers.items() if address in self._adopters and peer.info is None
+        }
         adopters = {self.inputs.node} | unreached | {info.node for info in infos if info.adopted == adopted}
         if 0 < self.quorum <= len(adopters):
             return self._finish(BootstrapResult(FoundOrJoin.FOUNDER, adopted.cluster_id))
@@ -390,21 +415,26 @@ class ClusterBootstrap:
         return []
 
     def _is_turn_to_propose(self, infos: Mapping[str, NodeInfo], now: float) -> bool:
-        blank = sorted({self.inputs.node} | {node for node, info in infos.items() if info.adopted is None})
-        if len(blank) < self.quorum or self._has_pending_peers:
+        """Return whether enough undecided nodes reach each other, and this node has waited for its turn."""
+        undecided_nodes = sorted({self.inputs.node} | {node for node, info in infos.items() if info.adopted is None})
+        if len(undecided_nodes) < self.quorum or self._has_pending_peers:
             self._quorum_since_s = None
             self.waits_for = (
-                f"for {self.quorum} nodes that are not in a cluster yet; found {len(blank)}: "
-                f"{', '.join(blank)}{self._describe_unreached()}"
+                f"for {self.quorum} nodes that are not in a cluster yet; found {len(undecided_nodes)}: "
+                f"{', '.join(undecided_nodes)}{self._describe_unreached()}"
             )
             return False
+
         if self._quorum_since_s is None:
             self._quorum_since_s = now
-        rank = blank.index(self.inputs.node)
+
+        # Nodes take turns in the order of their names.
+        rank = undecided_nodes.index(self.inputs.node)
         if any(info.adopted is not None for info in infos.values()):
             rank += 1  # another node is already proposing
-        self.waits_for = f"for {blank[0]} to propose a cluster{self._describe_errors()}"
-        rank += any(peer.heard_s is None for peer in self._peers.values())  # it may be about to come
+        if any(peer.heard_s is None for peer in self._peers.values()):
+            rank += 1  # a silent peer may be about to start
+        self.waits_for = f"for {undecided_nodes[0]} to propose a cluster{self._describe_errors()}"
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.jitter / 2) * self.timing.turn_s
         return now - self._quorum_since_s >= turn_s
 
@@ -415,11 +445,12 @@ class ClusterBootstrap:
             was_requested = self._reach_requested
             self._reach_requested = True
             return [] if was_requested else [CheckReachability()]
+
         if infos and not self.reached:
-            blank = [node for node, info in infos.items() if info.adopted is None]
-            if not blank:
+            undecided_nodes = [node for node, info in infos.items() if info.adopted is None]
+            if not undecided_nodes:
                 return []
-            proposer = min(blank)
+            proposer = min(undecided_nodes)
         return self._request_id_save(AdoptedClusterId(cluster_id=self.inputs.new_id, proposer=proposer))
 
     @property
@@ -431,17 +462,18 @@ class ClusterBootstrap:
         return [FinishBootstrap(result)]
 
     def _query_due_peers(self, now: float, adoption: AdoptedClusterId | None) -> list[BootstrapEffect]:
-        """Query every peer once per round, and have it adopt an id that this node or that peer proposes."""
-        due = [
+        """Query each peer once per round. The query proposes `adoption` if this node or that peer is its proposer."""
+        due_peers = [
             (address, peer) for address, peer in self._peers.items()
             if peer.queried_s is None or now - peer.queried_s >= self.timing.round_s
         ]  # fmt: skip
-        for _, peer in due:
+        for _, peer in due_peers:
             peer.queried_s = now
+
         proposer = None if adoption is None else adoption.proposer
         return [
             QueryPeer(address, adoption if proposer in {self.inputs.node, peer.info and peer.info.node} else None)
-            for address, peer in due
+            for address, peer in due_peers
         ]
 
     def _describe_unreached(self) -> str:
@@ -455,13 +487,17 @@ class ClusterBootstrap:
 
 
 def list_voter_contacts(state: ClusterState) -> tuple[NodeContact, ...]:
-    """The members that admit nodes, and where other nodes reach them."""
+    """Return the members that admit nodes, and where other nodes reach them."""
     members = (state.members.get(node) for node in admitting_nodes(state))
-    found = (NodeContact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
-    return tuple(found)[:CONTACTS_MAX]
+    contacts = (
+        NodeContact(node=member.node, address=member.addresses[0])
+        for member in members
+        if member is not None and member.addresses
+    )
+    return tuple(contacts)[:CONTACTS_MAX]
 
 
 def admitting_nodes(state: ClusterState) -> tuple[str, ...]:
-    """The nodes that should be asked first: the voters, else the leader, else all that are not guests."""
+    """Return the nodes that should be asked first: the voters, else the leader, else all that are not guests."""
     others = (node for node in state.members if not state.is_guest(node))  # guests must not see the cluster token
     return state.acting_voters or tuple(others)

@@ -21,7 +21,7 @@ from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
 from managers.state.versioned_codec import is_old_style_guest_name
 from p2p.auth.node_key import NodeKey
-from p2p.membership.join import bootstrap as decision
+from p2p.membership.join import bootstrap
 from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.join.bootstrap import AdoptedClusterId, BootstrapResult, NodeContact, NodeInfo
 from p2p.membership.join.client import PeerError
@@ -31,12 +31,12 @@ from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import RingriftError
 
 TICK_S = 0.25
-EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
+EVENTS_MAX = 1024  # most pending events; further proposals are told to retry
 TICKETS_MAX = 64
-RESPONSE_S = 8.0  # for a proposal to be stored and get its response
-RETRY_AFTER_FAILURE_S = 5.0  # after an admission with which the node could not start
-JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
-SESSIONS_TRIED_MAX = 3  # at one member
+RESPONSE_S = 8.0  # time limit for storing a proposal and responding to it
+RETRY_AFTER_FAILURE_S = 5.0  # the pause after an admission with which the node could not start
+JOIN_PAUSE_S = 2.0  # the pause between two rounds of join requests
+SESSIONS_TRIED_MAX = 3  # most session numbers that are tried at one member
 RETRYABLE_CODES = frozenset(
     {"no_credential", "wrong_token", "other_audience", "old_session", "replayed", "refused", *TLS_ERROR_CODES}
 )
@@ -45,13 +45,16 @@ logger = logging.getLogger(__name__)
 
 
 class BootstrapClient(Protocol):
-    """Calls by address (client.py)."""
+    """The requests that a joining node sends to its peers. client.py implements them."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """Request a peer's node info; PeerError if it does not respond."""
+        """Request a peer's node info.
+
+        Raises PeerError if it does not respond.
+        """
 
     async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
-        """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
+        """Propose a cluster id to a peer. `own` is the address by which lists of peers name this node."""
 
     async def request_join(self, address: str, request: JoinRequest) -> JoinResponse:
         """Ask a member to admit this node."""
@@ -75,7 +78,7 @@ class JoiningStatus(StateRecord):
     status: str = "joining"
     node_id: str
     role: str = "none"
-    cluster_id: str | None  # that it has adopted
+    cluster_id: str | None  # the id that the node has adopted
     waits_for: str
     peers: tuple[str, ...]  # addresses that it queries
 
@@ -85,11 +88,12 @@ class JoinDependencies:
     """What the service needs of the node that joins."""
 
     key: NodeKey
-    build_record: Callable[[int], Awaitable[Join]]  # its record for a session
-    session: int  # the first that it tries
-    save_adoption: Callable[[AdoptedClusterId], Awaitable[None]]  # on the disk when it returns
-    save_admission: Callable[[tuple[NodeContact, ...], int], Awaitable[None]]  # likewise: contacts and session
-    # finds out where others reach this node; False if they tried and failed
+    build_record: Callable[[int], Awaitable[Join]]  # builds the node's member record for a session
+    session: int  # the first session number to try
+    save_adoption: Callable[[AdoptedClusterId], Awaitable[None]]  # stores an adopted id durably
+    # Stores the contacts and the session durably.
+    save_admission: Callable[[tuple[NodeContact, ...], int], Awaitable[None]]
+    # Finds out where others reach this node, and returns False if they tried and failed.
     check_reachability: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes]  # 12 random bytes
@@ -100,13 +104,17 @@ class JoinService:
     """Joins a node to a cluster; `run` returns once it is a member."""
 
     def __init__(
-        self, core: decision.ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
+        self, core: bootstrap.ClusterBootstrap, peers: BootstrapClient, newcomer: JoinDependencies, last_error: str = ""
     ) -> None:
-        """`last_error` is why the start after the last admission failed; `run` then waits RETRY_AFTER_FAILURE_S."""
+        """Create the service.
+
+        `last_error` says why the node could not start after its last admission. If it is given, `run` first waits
+        RETRY_AFTER_FAILURE_S.
+        """
         self._core = core
         self._peers = peers
         self._newcomer = newcomer
-        self._events: asyncio.Queue[decision.BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
+        self._events: asyncio.Queue[bootstrap.BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
         self._tickets: dict[int, asyncio.Future[NodeInfo]] = {}
         self._ticket = 0
         self._querying: set[str] = set()
@@ -122,7 +130,7 @@ class JoinService:
         return self._admission_wait or self._core.waits_for
 
     def build_http_handlers(self) -> Handlers:
-        """The handlers of a node that is waiting to join: health, status, node info, and cluster id proposals."""
+        """Return the handlers that a node serves while it is waiting to join, by route."""
         node = self._core.inputs.node
         peers = self._core.inputs.peers
 
@@ -151,18 +159,19 @@ class JoinService:
         }
 
     async def handle_id_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
-        """Process a cluster id that another node proposes; return this node's info once that is on the disk.
+        """Process another node's proposal of a cluster id, and return this node's info once any adoption is stored.
 
-        `address` is that by which lists of peers name the other node; "" if it does not know.
+        `address` is the other node's address in the lists of peers, or "" if it does not know it.
         """
         if len(self._tickets) >= TICKETS_MAX or self._events.full():
             raise BusyError("too many cluster id proposals are pending on this node; try again later")
+
         self._ticket += 1
         ticket = self._ticket
         response: asyncio.Future[NodeInfo] = asyncio.get_running_loop().create_future()
         self._tickets[ticket] = response
         try:
-            self._events.put_nowait(decision.ClusterIdProposed(adoption, ticket, address))
+            self._events.put_nowait(bootstrap.ClusterIdProposed(adoption, ticket, address))
             async with asyncio.timeout(RESPONSE_S):
                 return await response
         finally:
@@ -171,23 +180,25 @@ class JoinService:
     async def run(self) -> BootstrapResult:
         """Wait until this node is in a cluster.
 
-        StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node permanently.
+        Raises StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node permanently.
         """
         loop = asyncio.get_running_loop()
-        self._since_s, entered = loop.time(), loop.create_future()
+        self._since_s = loop.time()
+        outcome = loop.create_future()
         if self._admission_wait:
             self._report_wait_reason()
             await asyncio.sleep(RETRY_AFTER_FAILURE_S)
             self._admission_wait = ""
+
         await self._group.__aenter__()
         error: BaseException | None = None
         self._spawn_task(self._tick_loop())
-        self._spawn_task(self._process_events(entered))
+        self._spawn_task(self._process_events(outcome))
         try:
-            result: BootstrapResult = await entered
+            result: BootstrapResult = await outcome
             if self._core.reached is None:
-                await self._check_own_reachability()  # its record says so from the beginning
-            return result if result.kind is decision.FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
+                await self._check_own_reachability()  # so that its first member record has the right addresses
+            return result if result.kind is bootstrap.FoundOrJoin.FOUNDER else await self._join_via_contacts(result)
         except BaseException as raised:
             error = raised
             raise
@@ -204,10 +215,10 @@ class JoinService:
     async def _tick_loop(self) -> None:
         while True:
             if not self._events.full():
-                self._events.put_nowait(decision.BootstrapTick())
+                self._events.put_nowait(bootstrap.BootstrapTick())
             await asyncio.sleep(TICK_S)
 
-    async def _process_events(self, entered: "asyncio.Future[BootstrapResult]") -> None:
+    async def _process_events(self, outcome: "asyncio.Future[BootstrapResult]") -> None:
         """Process events in turn, also while the node asks a member to admit it."""
         loop = asyncio.get_running_loop()
         while True:
@@ -215,43 +226,45 @@ class JoinService:
             while pending:
                 effect = pending.pop(0)
                 match effect:
-                    case decision.SaveAdoptedId(adoption):
+                    case bootstrap.SaveAdoptedId(adoption):
                         try:
                             await self._newcomer.save_adoption(adoption)
                         except RingriftError as error:
-                            entered.set_exception(error)
+                            outcome.set_exception(error)
                             return
                         logger.info("adopted the cluster %s, proposed by %s", adoption.cluster_id, adoption.proposer)
-                        pending += self._core.step(loop.time(), decision.AdoptedIdSaved(adoption))
-                    case decision.QueryPeer(address) if address not in self._querying:
+                        pending += self._core.step(loop.time(), bootstrap.AdoptedIdSaved(adoption))
+                    case bootstrap.QueryPeer(address) if address not in self._querying:
                         self._querying.add(address)
                         self._spawn_task(self._query_peer(effect))
-                    case decision.CheckReachability():
+                    case bootstrap.CheckReachability():
                         self._spawn_task(self._check_own_reachability())
-                    case decision.SendNodeInfo(ticket, info) if (it := self._tickets.get(ticket)) and not it.done():
-                        it.set_result(info)
-                    case decision.FinishBootstrap(result):
-                        entered.set_result(result)
+                    case bootstrap.SendNodeInfo(ticket, info) if (
+                        ticket in self._tickets and not self._tickets[ticket].done()
+                    ):
+                        self._tickets[ticket].set_result(info)
+                    case bootstrap.FinishBootstrap(result):
+                        outcome.set_result(result)
                     case _:
                         pass
             self._report_wait_reason()
 
-    async def _query_peer(self, query: decision.QueryPeer) -> None:
+    async def _query_peer(self, query: bootstrap.QueryPeer) -> None:
         try:
             if query.adoption is None:
                 info = await self._peers.fetch_node_info(query.address)
             else:
                 info = await self._peers.propose_cluster_id(query.address, query.adoption, self._core.inputs.address)
-            event: decision.BootstrapEvent = decision.PeerResponded(query.address, info)
+            event: bootstrap.BootstrapEvent = bootstrap.PeerResponded(query.address, info)
         except PeerError as error:
-            event = decision.PeerQueryFailed(query.address, str(error))
+            event = bootstrap.PeerQueryFailed(query.address, str(error))
         finally:
             self._querying.discard(query.address)
         await self._events.put(event)
 
     async def _check_own_reachability(self) -> None:
         reached = await self._newcomer.check_reachability(self._core.own, self._core.responsive_peers)
-        await self._events.put(decision.ReachabilityChecked(reached))
+        await self._events.put(bootstrap.ReachabilityChecked(reached))
 
     def _report_wait_reason(self) -> None:
         text = self.wait_reason
@@ -266,22 +279,25 @@ class JoinService:
     # ---- admission ----
 
     async def _join_via_contacts(self, result: BootstrapResult) -> BootstrapResult:
+        """Ask the contacts in turn until one admits this node. Raises PeerError if one refuses it for good."""
         contacts = result.contacts
         while True:
             for contact in contacts:
                 try:
-                    admitted = await self._request_admission(contact, result.cluster_id)
+                    response = await self._request_admission(contact, result.cluster_id)
                 except PeerError as error:
                     if error.code and error.code not in TEMPORARY_CODES | RETRYABLE_CODES:
                         raise
                     self._admission_wait = f"for a member to admit it: {error}"
                     self._report_wait_reason()
                     continue
-                for warning in admitted.remarks:
+
+                for warning in response.remarks:
                     logger.warning("%s", warning)
-                found = _extract_contacts(admitted, contact)
-                await self._newcomer.save_admission(found, admitted.session)
-                return replace(result, contacts=found, session=admitted.session)
+                new_contacts = _extract_contacts(response, contact)
+                await self._newcomer.save_admission(new_contacts, response.session)
+                return replace(result, contacts=new_contacts, session=response.session)
+
             await asyncio.sleep(JOIN_PAUSE_S)
             contacts = await self._discover_contacts(contacts)
 
@@ -292,37 +308,39 @@ class JoinService:
             record = await newcomer.build_record(session)
             request = sign_join_request(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
             try:
-                admitted = await self._peers.request_join(contact.address, request)
+                response = await self._peers.request_join(contact.address, request)
             except PeerError as error:
-                known = error.details.get("session")
-                if error.code != "old_session" or not isinstance(known, int | float):
+                latest_session = error.details.get("session")
+                if error.code != "old_session" or not isinstance(latest_session, int | float):
                     raise
-                session = int(known) + 1
+                session = int(latest_session) + 1
                 continue
-            if admitted.cluster_id != cluster_id:
-                raise PeerError(f"{contact.address} now belongs to a different cluster ({admitted.cluster_id})", "busy")
-            return admitted
+            if response.cluster_id != cluster_id:
+                raise PeerError(f"{contact.address} now belongs to a different cluster ({response.cluster_id})", "busy")
+            return response
         raise PeerError(f"{contact.address} keeps rejecting this node's session number as outdated", "busy")
 
     async def _discover_contacts(self, contacts: tuple[NodeContact, ...]) -> tuple[NodeContact, ...]:
-        """The contacts, and further ones from their node infos."""
-        found = {contact.node: contact for contact in contacts}
+        """Return the contacts, together with the further contacts that they name."""
+        contacts_by_node = {contact.node: contact for contact in contacts}
         for contact in contacts:
             try:
                 info = await self._peers.fetch_node_info(contact.address)
             except PeerError:
                 continue
-            for named in info.contacts:
-                found.setdefault(named.node, named)
-        return tuple(found.values())[: decision.CONTACTS_MAX]
+            for new_contact in info.contacts:
+                contacts_by_node.setdefault(new_contact.node, new_contact)
+        return tuple(contacts_by_node.values())[: bootstrap.CONTACTS_MAX]
 
 
-def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
-    """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
-    found = {contacted.node: contacted}
+def _extract_contacts(response: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
+    """Return the contacts for later requests, voters first. The admitting member keeps the address that worked."""
+    contacts_by_node = {contacted.node: contacted}
     # Earlier releases also list guests, which must not see the cluster token.
-    for member in (info for info in admitted.members if not is_old_style_guest_name(info.node)):
+    for member in (info for info in response.members if not is_old_style_guest_name(info.node)):
         for address in member.addresses[:1]:
-            found.setdefault(member.node, NodeContact(node=member.node, address=address))
-    votes = {member.node for member in admitted.members if member.voter}
-    return tuple(sorted(found.values(), key=lambda it: it.node not in votes))[: decision.CONTACTS_MAX]
+            contacts_by_node.setdefault(member.node, NodeContact(node=member.node, address=address))
+    voters = {member.node for member in response.members if member.voter}
+    return tuple(sorted(contacts_by_node.values(), key=lambda contact: contact.node not in voters))[
+        : bootstrap.CONTACTS_MAX
+    ]

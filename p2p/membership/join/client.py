@@ -28,10 +28,10 @@ from p2p.transport.tls.key_pins import FindPin, KeyPin, no_pin
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
-RESPONSE_S = 5.0  # to a query
-PROVE_S = 3.0  # of that, to one address that is tried
+RESPONSE_S = 5.0  # time limit for a query
+PROVE_S = 3.0  # time limit for a key proof at one address, which must fit into a dial-back query
 PROOF_FAILURES_MAX = 1024  # addresses whose TLS failure is remembered
-JOIN_S = 20.0  # a record has to be brought into the log
+JOIN_S = 20.0  # time limit for a join request, which has to be committed to the log
 RESPONSE_BYTES_MAX = 1 << 20
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -52,7 +52,7 @@ class PreJoinClient:
     def __init__(
         self, credentials: Credentials | None, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S
     ) -> None:
-        """`tls`: peers are called over https. `prove_s` is the time for a proof."""
+        """Create a client. With `tls`, peers are called over https. `prove_s` is the time limit for a key proof."""
         self._http = HttpClient(tls)
         self._credentials = credentials or Credentials()
         self._prove_s = prove_s
@@ -69,9 +69,9 @@ class PreJoinClient:
         return await self._request("GET", address, "/cluster/who", None, NodeInfo, RESPONSE_S)
 
     async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
-        """Propose a cluster id to a peer; its response has the id that it has adopted.
+        """Propose a cluster id to a peer.
 
-        `own` is the address by which lists of peers name this node.
+        Its response has the id that it has adopted. `own` is the address by which lists of peers name this node.
         """
         return await self._request("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, NodeInfo, RESPONSE_S)
 
@@ -113,6 +113,7 @@ class PreJoinClient:
             )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerError(f"{address} {describe_request_error(error, limit_s)}", classify_tls_error(error)) from error
+
         if response.status != 200:
             raise self._parse_refusal(address, response.status, response.content)
         try:
@@ -121,10 +122,11 @@ class PreJoinClient:
             raise PeerError(f"{address} sent a response that this version does not understand") from None
 
     def _parse_refusal(self, address: str, status: int, content: bytes) -> PeerError:
-        """The error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
+        """Return the error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
         error_body = parse_error_body(content)
         if error_body is None:
             return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
+
         code = error_body.code
         message = one_line(error_body.message)
         if code == "no_credential":
@@ -140,14 +142,17 @@ class KeyProofClient:
     """Requests proofs at addresses that may belong to anyone: without a token, each over a new connection."""
 
     def __init__(self, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S, find_pin: FindPin = no_pin) -> None:
-        """`find_pin` takes a public key."""
+        """Create a client. `find_pin` returns the TLS pin for a public key."""
         self._find_pin = find_pin
         self._tls = tls
-        self._proof_failures: dict[str, ProofFailure] = {}  # of the latest attempts, by address
+        self._proof_failures: dict[str, ProofFailure] = {}  # why the latest attempt failed, by address
         self._prove_s = prove_s
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
-        """Ask the node at an address to sign a nonce; PeerError without a valid response."""
+        """Ask the node at an address to sign a nonce.
+
+        Raises PeerError without a valid response.
+        """
         async with PreJoinClient(None, self._tls, self._prove_s) as calls:
             self._proof_failures.pop(address, None)
             try:
@@ -160,5 +165,5 @@ class KeyProofClient:
                 raise
 
     def last_proof_failure(self, address: str) -> ProofFailure | None:
-        """Why the latest proof at an address got no valid response; None if it got one."""
+        """Return why the latest proof at an address got no valid response, or None if it got one."""
         return self._proof_failures.get(address)

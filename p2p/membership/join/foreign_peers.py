@@ -27,29 +27,32 @@ logger = logging.getLogger(__name__)
 
 
 class NodeInfoClient(Protocol):
-    """Calls by address (client.py)."""
+    """Requests the node info at an address. client.py implements this."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """Request a peer's node info; PeerError if it does not respond."""
+        """Request a peer's node info.
+
+        Raises PeerError if it does not respond.
+        """
 
 
 class ForeignPeerMonitor:
     """Checks the peers of one node; `health_conditions` has the warnings of the latest check."""
 
     def __init__(self, node: str, peers: Sequence[str], source: StateSource) -> None:
-        """`peers` are addresses of others."""
+        """Create a monitor for `peers`, the addresses of other nodes."""
         self._node = node
         self._peers = tuple(peers)
         self._source = source
         self.health_conditions: tuple[Condition, ...] = ()
-        self._skips_left: dict[str, int] = {}  # checks that skip a peer which is in this cluster, by address
+        self._skips_left: dict[str, int] = {}  # by address: how many more checks skip a peer that is in this cluster
 
     async def run(self, client: NodeInfoClient, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
         await every(POLL_S, lambda: self.check_peer_cluster_ids(client), timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def check_peer_cluster_ids(self, client: NodeInfoClient) -> None:
-        """Ask peers for their cluster; one that does not respond causes no warning."""
+        """Ask the peers which cluster they are in. A peer that does not respond causes no warning."""
         semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
         async def check_peer(address: str) -> str:
@@ -78,12 +81,12 @@ class ForeignPeerMonitor:
         self.health_conditions = conditions
 
     def _describe_other_cluster(self, address: str, info: NodeInfo) -> str:
-        """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
-        own = self._source.state.cluster_id
-        theirs = info.cluster_id or (None if info.adopted is None else info.adopted.cluster_id)
-        if not own or theirs in {None, own} or info.node == self._node:
+        """Return the warning about a peer that is in another cluster, or "" if it is in this one, or in none yet."""
+        own_cluster = self._source.state.cluster_id
+        peer_cluster = info.cluster_id or (None if info.adopted is None else info.adopted.cluster_id)
+        if not own_cluster or peer_cluster in {None, own_cluster} or info.node == self._node:
             return ""
         return (
-            f"waiting for your decision: the peer {address} ({info.node}) is in the cluster {theirs}, but this "
-            f"node is in {own}; clusters are never merged"
+            f"waiting for your decision: the peer {address} ({info.node}) is in the cluster {peer_cluster}, but this "
+            f"node is in {own_cluster}; clusters are never merged"
         )

@@ -32,7 +32,7 @@ from p2p.transport.tls.pin_file import PINS_NAME, save_pins
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 
-JOIN_TOKEN_PREFIX = "rr1."  # noqa: S105 - of a token
+JOIN_TOKEN_PREFIX = "rr1."  # noqa: S105 - not a secret
 FOR_S_MIN = 60
 FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100
@@ -49,7 +49,7 @@ class CreateTokensRequest(StateRecord):
 class TokenRow(StateRecord):
     """A token to look, or one to join that was not used yet; only the answer that creates it has its text."""
 
-    node: Name  # that joins with it; a view token has such a name too
+    node: Name  # the node that joins with the token, or the name of a view token
     until: Time
     token: Text = ""
     look: bool = False
@@ -68,42 +68,45 @@ class JoinTokenContent(StateRecord):
     node: NodeName
     key: Annotated[str, Field(max_length=43)]
     contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)]
-    pins: Mapping[NodeName, PublicKey] | None = None  # of the contacts, for TLS; left out of tokens without them
+    pins: Mapping[NodeName, PublicKey] | None = None  # the contacts' public keys, for TLS; left out if there are none
     expires_at: Expiry | None = None
 
 
 def collect_contact_keys(state: ClusterState, contacts: Iterable[NodeContact]) -> dict[str, str]:
-    """The public keys of contacts, by node."""
+    """Return the public keys of contacts, by node."""
     return {contact.node: state.members[contact.node].public_key for contact in contacts}
 
 
 def create_join_token(
     state: ClusterState, contacts: Iterable[NodeContact], until: float, *, rented: bool = False, tls: bool = False
 ) -> tuple[Invite, str]:
-    """Make a token that can be used until a time (unix seconds); the command that adds it, and its text.
+    """Create a join token, and return the command that adds it to the state and the token's text.
 
-    `rented`: it is for a machine that the cluster rents. With `tls` the token pins the keys of the
-    contacts, and its node uses TLS without a configured certificate.
+    Args:
+        until: When the token expires, in unix seconds.
+        rented: Whether the token is for a machine that the cluster rents.
+        tls: Whether to pin the keys of the contacts, so that the node uses TLS without a configured certificate.
     """
     contacts = tuple(contacts)
     origin: GuestOrigin = NodeTrustOrigin.RENTED if rented else NodeTrustOrigin.INVITED
-    private = secrets.token_bytes(node_key.KEY_BYTES)
+    private_key = secrets.token_bytes(node_key.KEY_BYTES)
     name = new_guest_name(state, origin)
     content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,
-        key=node_key.encode_base64url(private),
+        key=node_key.encode_base64url(private_key),
         contacts=contacts,
         pins=collect_contact_keys(state, contacts) if tls else None,
         # Releases of state schema 1 refuse the field, and the clock of a machine that has just booted may be wrong.
         expires_at=None if rented or state.schema_version == 1 else int(until),
     )
-    record = Invite(node=name, origin=origin, public_key=node_key.NodeKey(private).text, expires_at=int(until))
+
+    record = Invite(node=name, origin=origin, public_key=node_key.NodeKey(private_key).text, expires_at=int(until))
     return record, JOIN_TOKEN_PREFIX + node_key.encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
 def list_tokens(state: ClusterState) -> TokensResponse:
-    """The tokens that can be used."""
+    """Return the tokens that can be used."""
     tokens = sorted((state.invitations | state.view_tokens).items(), key=lambda item: item[1].created_at)
     rows = (TokenRow(node=name, until=token.expires_at, look=name in state.view_tokens) for name, token in tokens)
     return TokensResponse(tokens=tuple(rows))
@@ -112,10 +115,11 @@ def list_tokens(state: ClusterState) -> TokensResponse:
 def redeem_join_token(
     root: Path, token: str, now: float = 0.0, note: Callable[[str], None] = lambda _text: None
 ) -> str:
-    """Make a new data folder, or that of a stopped guest, the folder of the invited node; returns its name.
+    """Set up a data folder for the node that a token invites, and return the node's name.
 
-    `note` gets a message that says where the files of the previous guest are. RingriftError if the folder cannot be
-    used, or the token is invalid or has expired by `now` (unix seconds).
+    The folder must be new or belong to a stopped guest. `note` gets a message that says where that guest's files were
+    moved. Raises RingriftError if the folder cannot be used, or the token is invalid or has expired by `now` (unix
+    seconds).
     """
     if token.strip().startswith(VIEW_TOKEN_PREFIX):
         raise RingriftError(
@@ -123,23 +127,25 @@ def redeem_join_token(
         )
     try:
         content = node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
-        found = JoinTokenContent.model_validate_json(content)
-        key = node_key.encode_key_file(node_key.decode_base64url(found.key))
+        invitation = JoinTokenContent.model_validate_json(content)
+        key = node_key.encode_key_file(node_key.decode_base64url(invitation.key))
     except (ValidationError, ValueError):
         raise RingriftError(
             "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"
         ) from None
-    if found.expires_at is not None and found.expires_at <= now:
+    if invitation.expires_at is not None and invitation.expires_at <= now:
         raise RingriftError(
-            f"this token expired on {format_utc_time(found.expires_at)}; ask the cluster's owner for a new token "
+            f"this token expired on {format_utc_time(invitation.expires_at)}; ask the cluster's owner for a new token "
             "(ringrift-p2p tokens create)"
         )
+
+    # Only the folder of another guest may be reused.
     folder = NodeFolder(root)
     if folder.node_state.exists():
         with stopped_node.lock_stopped_node(root):
             facts = stopped_node.read_node_facts(folder)
             if facts.get(GUEST_FACT):
-                if facts.get(NAME_FACT) == found.node:
+                if facts.get(NAME_FACT) == invitation.node:
                     raise RingriftError(
                         f"{root}: this token's node has already used this folder; start it, or ask for a new token if "
                         "it was removed"
@@ -148,16 +154,17 @@ def redeem_join_token(
                 note(f"the files of {facts.get(NAME_FACT)} were moved to {archive}; you can delete them")
     if folder.node_state.exists() or (root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
+
     make_writable_folder(root)
     make_private_folder(root / node_key.IDENTITY_FOLDER)
     create_private_file(root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE, key)
-    if found.pins is not None:
-        save_pins(root, found.pins)
-    contacts: Json = [it.model_dump(mode="json") for it in found.contacts]
-    identity: dict[str, Json] = {NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id}
+    if invitation.pins is not None:
+        save_pins(root, invitation.pins)
+    contacts: Json = [contact.model_dump(mode="json") for contact in invitation.contacts]
+    identity: dict[str, Json] = {NAME_FACT: invitation.node, CLUSTER_ID_FACT: invitation.cluster_id}
     guest: dict[str, Json] = {NON_VOTER_FACT: True, GUEST_FACT: True, CONTACTS_FACT: contacts}
     stopped_node.write_node_facts(folder, identity | guest)
-    return found.node
+    return invitation.node
 
 
 def _archive_guest_data(folder: NodeFolder) -> Path:

@@ -22,7 +22,8 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.join.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import RingriftError, StorageError
 
-CLUSTER_ID_FACT = "cluster_id"  # facts of the StateManager
+# The names of the facts that the StateManager stores.
+CLUSTER_ID_FACT = "cluster_id"
 ADOPTED_FACT = "adopted"
 CONTACTS_FACT = "contacts"
 SESSION_FACT = "session"
@@ -39,10 +40,10 @@ class NodeFactStore(Protocol):
     """The facts of a node (managers/machine/state_manager.py)."""
 
     async def load_state(self) -> dict[str, Json]:
-        """All stored facts, by name."""
+        """Return all stored facts, by name."""
 
     async def save_state(self, facts: Mapping[str, Json]) -> None:
-        """Store facts by name; None deletes one."""
+        """Store facts by name. None deletes one."""
 
 
 async def load_or_create_cluster_id(
@@ -53,42 +54,49 @@ async def load_or_create_cluster_id(
     new_id: str,
     schema: int = SCHEMA_NEWEST,
 ) -> str:
-    """Return the cluster id of the node in a folder; without one, found the cluster `new_id` (random) at `schema`.
+    """Return the cluster id of the node in a folder. If it has none, found the cluster `new_id` at `schema`.
 
-    StorageError, before anything is written, when the log and the stored id belong to two clusters.
+    Raises StorageError, before anything is written, if the log and the stored id belong to different clusters.
     """
-    known = (await store.load_state()).get(CLUSTER_ID_FACT)
-    found = consensus.state.cluster_id
-    if known is not None and known != found:
-        log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
+    stored_id = (await store.load_state()).get(CLUSTER_ID_FACT)
+    cluster_id = consensus.state.cluster_id
+    if stored_id is not None and stored_id != cluster_id:
+        log = f"belongs to the cluster {cluster_id}" if cluster_id else "belongs to no cluster"
         raise StorageError(
             f"{folder.root}: {folder.log.name}/ {log}, but {folder.node_state.name} belongs to the cluster "
-            f"{str(known)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
+            f"{str(stored_id)[:64]}; restore whichever is incorrect from a backup, or move {folder.node_state} away "
             "to continue with the log"
         )
+
     if consensus.state.seq == 0 and schema > 1:  # a new cluster has no earlier release to go back to
         await founder.propose(FinalizeUpgrade(schema_version=schema))
-    if not found:
+    if not cluster_id:
         result = await founder.propose(InitClusterId(cluster_id=new_id))
         if not result.accepted:
             raise RingriftError(f"cannot create the cluster: {result.reason}")
-        found = consensus.state.cluster_id
-        logger.info("founded the cluster %s", found)
-    if known is None:
-        await store.save_state({CLUSTER_ID_FACT: found})
-    return found
+        cluster_id = consensus.state.cluster_id
+        logger.info("founded the cluster %s", cluster_id)
+    if stored_id is None:
+        await store.save_state({CLUSTER_ID_FACT: cluster_id})
+    return cluster_id
 
 
 async def load_adopted_id(facts: NodeFactStore) -> AdoptedClusterId | None:
-    """The cluster id that this node has adopted, if any; StorageError if the stored fact is invalid."""
+    """Return the cluster id that this node has adopted, if any.
+
+    Raises StorageError if the stored fact is invalid.
+    """
     return parse_adopted_id(await facts.load_state())
 
 
 def parse_adopted_id(facts: Mapping[str, Json]) -> AdoptedClusterId | None:
-    """The adopted cluster id among a node's facts, if any; StorageError if that fact is invalid."""
-    found = facts.get(ADOPTED_FACT)
+    """Return the adopted cluster id among a node's facts, if any.
+
+    Raises StorageError if that fact is invalid.
+    """
+    fact = facts.get(ADOPTED_FACT)
     try:
-        return None if found is None else AdoptedClusterId.model_validate(found)
+        return None if fact is None else AdoptedClusterId.model_validate(fact)
     except ValidationError:
         raise StorageError(
             f"the stored value {ADOPTED_FACT} is not a valid cluster id: restore the node's file from a backup"
@@ -96,12 +104,12 @@ def parse_adopted_id(facts: Mapping[str, Json]) -> AdoptedClusterId | None:
 
 
 async def save_adopted_id(facts: NodeFactStore, adoption: AdoptedClusterId) -> None:
-    """Store the adopted cluster id; it is on the disk when this returns."""
+    """Store the adopted cluster id. It is on the disk when this returns."""
     await facts.save_state({ADOPTED_FACT: adoption.model_dump(mode="json")})
 
 
 async def load_contacts(facts: NodeFactStore) -> tuple[NodeContact, ...]:
-    """The stored contacts: members to ask after a restart, the best first; empty if none is valid."""
+    """Return the members to contact after a restart, the best first. A missing or invalid fact yields none."""
     try:
         return _CONTACTS.validate_python((await facts.load_state()).get(CONTACTS_FACT) or ())
     except ValidationError:
@@ -109,7 +117,7 @@ async def load_contacts(facts: NodeFactStore) -> tuple[NodeContact, ...]:
 
 
 async def load_last_session_number(facts: NodeFactStore) -> int:
-    """The latest session in which this node was admitted; 0 before the first."""
+    """Return the latest session in which this node was admitted, or 0 before the first."""
     try:
         return _SESSION.validate_python((await facts.load_state()).get(SESSION_FACT) or 0)
     except ValidationError:
@@ -117,13 +125,17 @@ async def load_last_session_number(facts: NodeFactStore) -> int:
 
 
 async def save_contacts(facts: NodeFactStore, contacts: Iterable[NodeContact], session: int | None = None) -> None:
-    """Store the contacts for the next start, the best first; with `session`, also the session of an admission."""
-    values: dict[str, Json] = {CONTACTS_FACT: [it.model_dump(mode="json") for it in tuple(contacts)[:CONTACTS_MAX]]}
-    await facts.save_state(values if session is None else {**values, SESSION_FACT: session})
+    """Store the contacts for the next start, the best first, and the `session` of an admission if it is given."""
+    values: dict[str, Json] = {
+        CONTACTS_FACT: [contact.model_dump(mode="json") for contact in tuple(contacts)[:CONTACTS_MAX]]
+    }
+    if session is not None:
+        values[SESSION_FACT] = session
+    await facts.save_state(values)
 
 
 async def load_own_addresses(facts: NodeFactStore) -> tuple[str, ...] | None:
-    """The stored addresses at which others have reached this node; None if none is valid."""
+    """Return the stored addresses at which others have reached this node, or None if none is valid."""
     try:
         return _REACHED.validate_python((await facts.load_state()).get(REACHED_FACT))
     except ValidationError:

@@ -32,19 +32,20 @@ from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import InvalidPeerDataError, PreconditionError
 
 ROUTE = "/cluster/event"
-WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on this node
-SEND_S = 5.0  # for one member
-RETRY_S = 1.0  # before the second and last try
+WAITING_MAX = 1000  # most events that wait to be passed on; further ones stay on this node
+SEND_S = 5.0  # time limit for sending an event to one member
+RETRY_S = 1.0  # the pause before the second and last try
 RESPONSE_BYTES_MAX = 1024
-EVENT_SKEW_MAX_S = 120.0  # between an event's time and this node's: clocks may be 60 s apart, and forwarding takes time
+# How far an event's time may be from this node's: clocks may be 60 s apart, and forwarding takes time.
+EVENT_SKEW_MAX_S = 120.0
 EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
 NODE_RATE = RateLimit(burst=500.0, per_s=17.0)  # events that are accepted from another node
 TOTAL_RATE = RateLimit(burst=5000.0, per_s=200.0)
 LOOKUP_NODE_RATE = RateLimit(burst=50.0, per_s=1.0)  # queries to nodes that sign no events
 LOOKUP_TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
-FIND_S = 2.0  # for such a node to confirm that an event is its own
+FIND_S = 2.0  # how long such a node may take to confirm that an event is its own
 FIND_BYTES_MAX = 4 << 20
-FIND_SEQS = 100  # transitions since which its events are requested
+FIND_SEQS = 100  # the query covers this many of the latest state transitions
 
 logger = logging.getLogger(__name__)
 
@@ -67,7 +68,7 @@ class EventBroadcaster:
         signer: EventSigner,
         wall: Callable[[], float],
     ) -> None:
-        """Events go to the members that this node gossips with; `wall` gives unix seconds."""
+        """Create the broadcaster, and attach it to the router. `wall` returns unix seconds."""
         self._router = router
         self._calls = calls
         self._gossip = gossip
@@ -81,18 +82,21 @@ class EventBroadcaster:
         router.spread = self.broadcast
 
     def broadcast(self, event: Event) -> None:
-        """Pass on an event that a program has published here; from any thread."""
+        """Pass on an event that a program has published here. This may be called from any thread."""
         if event.event_id.startswith(f"{self._signer.node}/"):
             self._loop.call_soon_threadsafe(self._enqueue, self._signer.sign_event(event), "")
 
     async def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
-        """Publish an event of another node here and pass it on, unless it is known.
+        """Publish another node's event here and pass it on, unless it is known already.
 
-        InvalidPeerDataError or InvalidArgumentError for an invalid one, PreconditionError if its node has no record of
-        it, BusyError for too many.
+        Raises:
+            InvalidPeerDataError, InvalidArgumentError: The event is invalid.
+            PreconditionError: The event is unsigned, and its publisher has no record of it.
+            BusyError: Too many events are arriving.
         """
         if self._router.is_known(shared.unsigned_id):
             return
+
         publisher = shared.publisher
         if not shared.signature and publisher != sender:
             shared = await self._fetch_from_publisher(sender, shared)
@@ -106,10 +110,11 @@ class EventBroadcaster:
                 f"the event {shared.unsigned_id} from {shared.publisher} is too old or dated in the future; check that "
                 "node's clock"
             )
+
         event = make_event_by_name(shared.type, shared.payload, shared.source, shared.at)
         if not self._budget.try_acquire(shared.publisher, time.monotonic()):
             raise BusyError(f"{shared.publisher} is publishing too many events")
-        if not self._router.is_known(shared.unsigned_id):
+        if not self._router.is_known(shared.unsigned_id):  # it may have arrived by another path during the lookup
             self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
             self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
             self._enqueue(shared, sender)
@@ -117,35 +122,38 @@ class EventBroadcaster:
     async def run(self, beat: Beat) -> None:
         """Pass events on until cancelled."""
         while True:
-            shared, sender = await self._waiting.get()
-            content = shared.model_dump_json().encode()
+            event, sender = await self._waiting.get()
+            content = event.model_dump_json().encode()
             peers = [peer for peer in self._gossip.connected_peers() if peer != sender]
             await asyncio.gather(*(self._forward_to_peer(peer, content) for peer in peers))
             beat()
 
-    async def _fetch_from_publisher(self, sender: str, shared: BroadcastEvent) -> BroadcastEvent:
-        """An unsigned event as its publisher, of an earlier version, has it; PreconditionError if it has not."""
+    async def _fetch_from_publisher(self, sender: str, event: BroadcastEvent) -> BroadcastEvent:
+        """Fetch an unsigned event from its publisher, whose release does not sign events.
+
+        Raises PreconditionError if the publisher does not confirm it.
+        """
         if not self._lookups.try_acquire(sender, time.monotonic()):
             raise BusyError(f"{sender} is forwarding too many events")
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
-        node = shared.publisher
-        path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
+        node = event.publisher
+        path = f"/events?since={since}&limit=1000&types={quote(event.type, safe='')}"
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
             rows = _EventsPage.model_validate_json(content, extra="ignore").events
         except (CallError, ValidationError):
             rows = ()
         for row in rows:
-            if row.event_id == shared.event_id:
+            if row.event_id == event.event_id:
                 fields = {"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
-                return shared.model_copy(update=fields)
-        raise PreconditionError(f"{shared.publisher[:100]} has no record of the event {shared.event_id}")
+                return event.model_copy(update=fields)
+        raise PreconditionError(f"{event.publisher[:100]} has no record of the event {event.event_id}")
 
-    def _enqueue(self, shared: BroadcastEvent, sender: str) -> None:
+    def _enqueue(self, event: BroadcastEvent, sender: str) -> None:
         try:
-            self._waiting.put_nowait((shared, sender))
+            self._waiting.put_nowait((event, sender))
         except asyncio.QueueFull:
-            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, shared.unsigned_id)
+            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, event.unsigned_id)
 
     async def _forward_to_peer(self, peer: str, content: bytes) -> None:
         for pause_s in (RETRY_S, None):

@@ -17,8 +17,8 @@ from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here
-OWN_ID = "/"  # is in the ids of all events but those of transitions, which every node derives itself
-PARTS = 3  # of an id without a signature
+OWN_ID = "/"  # occurs in every event id, except those of transitions, which each node derives itself
+PARTS = 3  # the number of parts in an id without a signature
 
 
 class BroadcastEvent(StateRecord):
@@ -42,7 +42,7 @@ class BroadcastEvent(StateRecord):
 
     @property
     def signature(self) -> str:
-        """The signature of that node; "" if it runs an earlier version."""
+        """The publisher's signature, or "" if its release does not sign events."""
         return "/".join(self.event_id.split("/")[PARTS:])
 
 
@@ -56,23 +56,23 @@ class EventSigner:
         self._source = source
 
     def sign_event(self, event: Event) -> BroadcastEvent:
-        """An event that was published here, as the other nodes get it."""
-        shared = BroadcastEvent(
+        """Sign an event that was published here, for sending to other nodes."""
+        unsigned = BroadcastEvent(
             type=event.type.value, payload=event.payload, source=event.source, at=event.at, event_id=event.event_id
         )
-        signature = encode_base64url(self._key.sign(self._build_signed_bytes(shared)))
-        return shared.model_copy(update={"event_id": f"{event.event_id}/{signature}"})
+        signature = encode_base64url(self._key.sign(self._build_signed_bytes(unsigned)))
+        return unsigned.model_copy(update={"event_id": f"{event.event_id}/{signature}"})
 
     def has_valid_signature(self, shared: BroadcastEvent) -> bool:
-        """Whether the node in an event's id has signed it."""
-        known = self._keys.known(shared.publisher)
+        """Return whether the node in an event's id has signed it."""
+        publisher = self._keys.known(shared.publisher)
         try:
             signature = decode_base64url(shared.signature)
         except ValueError:
             return False
-        return known is not None and verify_signature(known.public, self._build_signed_bytes(shared), signature)
+        return publisher is not None and verify_signature(publisher.public, self._build_signed_bytes(shared), signature)
 
-    def _build_signed_bytes(self, shared: BroadcastEvent) -> bytes:
+    def _build_signed_bytes(self, event: BroadcastEvent) -> bytes:
         cluster_id = self._source.state.cluster_id
-        content = [cluster_id, shared.unsigned_id, shared.type, shared.payload, shared.source, shared.at]
+        content = [cluster_id, event.unsigned_id, event.type, event.payload, event.source, event.at]
         return DOMAIN + json.dumps(content, sort_keys=True).encode()

@@ -40,11 +40,11 @@ from p2p.transport.client.signed_calls import CallError, SignedClient
 ROUTE = "/cluster/gossip"
 MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + member_websocket.TAG_BYTES
 DOMAIN = b"ringrift-gossip/1\0"  # signed too, so that no signature made for another purpose is valid here
-DIAL_S = 4.0  # to open a connection
-POLL_S = 2.0  # between two checks of this node's metadata, and for missing members
-RETRY_S = 30.0  # before a missing member is tried again
+DIAL_S = 4.0  # time limit for opening a connection
+POLL_S = 2.0  # how often to check this node's metadata and to look for missing members
+RETRY_S = 30.0  # the pause before a missing member is tried again
 SOCKETS_PER_MEMBER_MAX = 3
-LEAVE_GRACE_S = 0.3  # for the last frames of a node that ends
+LEAVE_GRACE_S = 0.3  # time for a leaving node's last frames to be sent
 CUT_OFF = "this node has lost contact with many members at once: either it or part of the network may be cut off"
 
 logger = logging.getLogger(__name__)
@@ -62,8 +62,8 @@ class GossipService:
         self._calls = calls
         self._profile = profile
         self._keys = MemberKeys(lambda: source.state, own.node)
-        self._core: GossipProtocol | None = None  # None: it has not begun
-        self._incarnation = 0  # of the next record that begins a run; grows when the service is restarted
+        self._core: GossipProtocol | None = None  # None while the service is not running
+        self._incarnation = 0  # the incarnation with which the next run begins; grows when the service is restarted
         self._observed: dict[str, GossipObservation] = {}
         self._sockets: dict[str, list[member_websocket.MemberSocket]] = {}  # by member, the newest last
         self._tasks: set[asyncio.Task[None]] = set()
@@ -75,15 +75,15 @@ class GossipService:
     # ---- what it knows ----
 
     def member_observations(self) -> Mapping[str, GossipObservation]:
-        """Every member that this node has heard of, by name, itself left out."""
+        """Return what this node knows of every other member that it has heard of, by name."""
         return MappingProxyType(self._observed)
 
     def get_addresses(self, node: str) -> tuple[str, ...]:
-        """The addresses that a member names in its latest record; none if this node has not heard of it."""
+        """Return the addresses in a member's latest record, or an empty tuple if this node has not heard of it."""
         return self._observed[node].addresses if node in self._observed else ()
 
     def connected_peers(self) -> tuple[str, ...]:
-        """The members that this node is connected with."""
+        """Return the members that this node is connected with."""
         return tuple(self._sockets)
 
     @property
@@ -93,7 +93,7 @@ class GossipService:
 
     @property
     def health_conditions(self) -> Iterator[Condition]:
-        """Whether this node runs twice or is isolated."""
+        """The conditions that report a second process of this node, or its isolation."""
         if self._duplicate is not None:
             yield self._duplicate
         if self.is_cut_off and len(self._source.state.members) > PAIR:
@@ -108,9 +108,9 @@ class GossipService:
     # ---- the service ----
 
     async def run(self, describe: Callable[[], NodeMetadata], beat: Beat) -> None:
-        """Take part until cancelled; the others then hear that this node has left.
+        """Gossip until cancelled, and then tell the other members that this node has left.
 
-        `describe` returns what the others should know of this node; it is called often and must be quick.
+        `describe` returns what the others should know of this node. It is called often and must be quick.
         """
         if self._core is None:
             self._core = self._create_protocol(describe())
@@ -122,9 +122,9 @@ class GossipService:
 
     def _create_protocol(self, metadata: NodeMetadata) -> GossipProtocol:
         identity = RecordVersion(self._own.session, self._incarnation)
-        own = sign_record(self._own.node, identity, metadata, self._sign_record)
+        own_record = sign_record(self._own.node, identity, metadata, self._sign_record)
         signer = RecordSignerVerifier(self._sign_record, self._verify_record)
-        return GossipProtocol(own, signer, seconds_since_boot(), self._rng, self._profile)
+        return GossipProtocol(own_record, signer, seconds_since_boot(), self._rng, self._profile)
 
     async def _leave_and_close(self) -> None:
         self._step_protocol(events.LeaveRequested())
@@ -134,11 +134,13 @@ class GossipService:
             self._timer.cancel()
         self._core = None
         self._observed = {}
+
         if self._sockets:
             with suppress(asyncio.CancelledError):
                 await asyncio.sleep(LEAVE_GRACE_S)
-        for socket in [it for sockets in self._sockets.values() for it in sockets]:
-            socket.close()
+        for sockets in self._sockets.values():
+            for socket in sockets:
+                socket.close()
         for task in self._tasks:
             task.cancel()
         if self._tasks:
@@ -147,8 +149,10 @@ class GossipService:
     async def _reconcile_with_members(self, metadata: NodeMetadata) -> None:
         """Publish this node's metadata, disconnect removed members, and connect to a missing one."""
         self._step_protocol(events.OwnMetadataChanged(metadata))
-        for peer in [it for it in self._sockets if self._keys.known(it) is None]:
+        removed_peers = [peer for peer in self._sockets if self._keys.known(peer) is None]
+        for peer in removed_peers:
             self._execute_effect(events.DisconnectPeer(peer))
+
         missing = self._find_unheard_members()
         if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
@@ -156,32 +160,31 @@ class GossipService:
             self._spawn_task(self._dial_peer(node, wanted=False))
 
     def _find_unheard_members(self) -> list[str]:
-        """Members of the replicated state that this node has not heard from in their current session."""
+        """Return the members that this node has not heard from in their current session, and may dial now."""
         assert self._core is not None
-        known = self._core.members
+        gossip_members = self._core.members
         now = time.monotonic()
 
         def is_missing(member: Member) -> bool:
-            found = known.get(member.node)
-            return (found is None or found.record.identity.epoch < member.session) and member.node != self._own.node
+            entry = gossip_members.get(member.node)
+            return (entry is None or entry.record.identity.epoch < member.session) and member.node != self._own.node
 
         members = self._source.state.members
-        self._try_at = {node: at for node, at in self._try_at.items() if node in members}
-        return [
-            it.node for it in members.values()
-            if is_missing(it) and it.public_key and it.addresses and now >= self._try_at.get(it.node, 0.0)
-        ]  # fmt: skip
+        self._try_at = {node: retry_at for node, retry_at in self._try_at.items() if node in members}
+        dialable = (member for member in members.values() if member.public_key and member.addresses)
+        return [member.node for member in dialable if is_missing(member) and now >= self._try_at.get(member.node, 0.0)]
 
     # ---- events and effects ----
 
     def _step_protocol(self, event: events.GossipEvent) -> None:
         if self._core is None:
             return
-        before = self._core.timing_profile
+        previous_profile = self._core.timing_profile
         for effect in self._core.step(seconds_since_boot(), event):
             self._execute_effect(effect)
-        if self._core.timing_profile is not before:
-            logger.info("gossip is now using its %s timings", "internet" if before is LAN else "lan")
+        if self._core.timing_profile is not previous_profile:
+            logger.info("gossip is now using its %s timings", "internet" if previous_profile is LAN else "lan")
+
         if self._timer is not None:
             self._timer.cancel()
         due_s = max(0.0, self._core.next_tick_at - seconds_since_boot())
@@ -226,31 +229,35 @@ class GossipService:
     # ---- connections ----
 
     async def _dial_peer(self, peer: str, *, wanted: bool) -> None:
-        """Open a connection and serve it; `wanted`: by the protocol, which then expects the outcome."""
+        """Open a connection and serve it. With `wanted`, the protocol asked for it, and is told if it fails."""
         try:
-            found = await self._open_socket(peer)
+            socket = await self._open_socket(peer)
         except (CallError, member_websocket.MemberSocketError) as error:
             logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
                 self._step_protocol(events.DialFailed(peer))
             return
-        await self._serve_socket(peer, found)
+        await self._serve_socket(peer, socket)
 
     async def _open_socket(self, peer: str) -> member_websocket.MemberSocket:
-        own = member_websocket.EphemeralKey()
-        known = self._keys.known(peer)
-        if known is None:
+        ephemeral_key = member_websocket.EphemeralKey()
+        identity = self._keys.known(peer)
+        if identity is None:
             raise CallError(peer, "its key is not known")
-        target = f"{ROUTE}?key={encode_base64url(own.public)}"
+        target = f"{ROUTE}?key={encode_base64url(ephemeral_key.public)}"
         socket = await self._calls.open_websocket(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
         parties = self._handshake_parties(self._own.node, peer)
-        return await member_websocket.client_handshake(socket, parties, own, known.public)
+        return await member_websocket.client_handshake(socket, parties, ephemeral_key, identity.public)
 
     async def accept_connection(self, peer: str, socket: member_websocket.WebSocket, theirs: bytes) -> None:
-        """Serve a connection that a member has opened, until it ends; ValueError if its key is invalid."""
+        """Serve a connection that a member has opened, until it ends.
+
+        Raises ValueError if its key is invalid.
+        """
         if self._core is not None:
             parties = self._handshake_parties(peer, self._own.node)
-            await self._serve_socket(peer, await member_websocket.server_handshake(socket, parties, self._key, theirs))
+            member_socket = await member_websocket.server_handshake(socket, parties, self._key, theirs)
+            await self._serve_socket(peer, member_socket)
 
     async def _serve_socket(self, peer: str, socket: member_websocket.MemberSocket) -> None:
         if self._core is None:
@@ -259,12 +266,13 @@ class GossipService:
         sockets.append(socket)
         if len(sockets) > SOCKETS_PER_MEMBER_MAX:
             sockets[0].close()
-        running = asyncio.ensure_future(socket.run(partial(self._on_frame, peer)))
+
+        socket_task = asyncio.ensure_future(socket.run(partial(self._on_frame, peer)))
         self._step_protocol(events.PeerConnected(peer))
         try:
-            await running
+            await socket_task
         finally:
-            running.cancel()
+            socket_task.cancel()
             if socket in sockets:
                 sockets.remove(socket)
             if not sockets and self._sockets.get(peer) is sockets:
@@ -286,13 +294,12 @@ class GossipService:
         return self._key.sign(self._build_signed_bytes(content))
 
     def _verify_record(self, node: str, content: bytes, signature: bytes) -> bool:
-        known = self._keys.known(node)
-        public = self._key.public if node == self._own.node else None if known is None else known.public
-        return public is not None and verify_signature(public, self._build_signed_bytes(content), signature)
+        signer = self._key if node == self._own.node else self._keys.known(node)
+        return signer is not None and verify_signature(signer.public, self._build_signed_bytes(content), signature)
 
 
 def dial_probability(missing: int, state: ClusterState) -> float:
-    """How likely a node is to dial one of the members that it misses.
+    """Return how likely a node is to dial one of the members that it misses.
 
     All nodes miss a newcomer at the same time. In a large cluster about one of them dials it, so it is not flooded.
     """
@@ -300,7 +307,7 @@ def dial_probability(missing: int, state: ClusterState) -> float:
 
 
 def build_observation(status: MemberStatus, record: SignedRecord) -> GossipObservation:
-    """What the rest of the node wants to know of a member."""
+    """Convert a member's gossip status and record to the observation that the rest of the node uses."""
     metadata = record.metadata
     return GossipObservation(
         session=record.identity.epoch,

@@ -31,15 +31,15 @@ from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4
-IDLE_SKIPS = 1  # heartbeats that an idle node skips after each
-RESPONSE_BYTES_MAX = 1 << 19  # with the summary of the most nodes and jobs
-CALL_MAX_S = 60.0  # for one request, however long the lease is
-INTERVAL_MIN_S = 0.2  # between two, however often the leader changes
+IDLE_SKIPS = 1  # an idle node skips this many heartbeats after each that it sends
+RESPONSE_BYTES_MAX = 1 << 19  # enough for the summary of the largest cluster
+CALL_MAX_S = 60.0  # time limit for one request, however long the lease is
+INTERVAL_MIN_S = 0.2  # the least time between two heartbeats, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
-GAUGES = "gauges"  # in the query
+GAUGES = "gauges"  # the query parameter that requests the gauges of jobs
 EXTENDED_QUERY = "extended"
 PATH = f"/cluster/heartbeat?{GAUGES}=1&{EXTENDED_QUERY}=1"
-NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # to exclude from a report
+NO_GAUGES: Mapping[str, Any] = {"jobs": {"__all__": {"word": {"gauge"}}}}  # excludes the gauges from a report
 UNHEARD = "this node's heartbeats are not reaching the leader"
 
 logger = logging.getLogger(__name__)
@@ -52,12 +52,12 @@ class HeartbeatResponse(StateRecord):
     wall: float  # unix seconds, by the leader's machine
     known: bool  # whether the node is a member in that session
     word: LeaderSummary = LeaderSummary()
-    reads_gauges: bool = Field(default=False, exclude_if=lambda it: not it)  # only for nodes that request gauges
-    reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # likewise
+    reads_gauges: bool = Field(default=False, exclude_if=lambda reads: not reads)  # set only if requested
+    reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # set only if requested
 
 
 class ObservableState(Protocol):
-    """The replicated state on this node, and calls when it changes."""
+    """The replicated state on this node, with listeners for its changes."""
 
     @property
     def state(self) -> ClusterState:
@@ -74,7 +74,7 @@ class ObservableState(Protocol):
 class Clocks:
     """The two clocks of this machine, in seconds."""
 
-    wall: Callable[[], float]  # unix, by this machine
+    wall: Callable[[], float]  # unix seconds
     monotonic: Callable[[], float]
 
 
@@ -83,7 +83,7 @@ class RoundTripAndSkew:
     """Round trip to the leader and difference of the clocks, measured by the latest heartbeat."""
 
     round_trip_s: float | None = None
-    clock_ahead_s: float | None = None  # of this node's clock
+    clock_ahead_s: float | None = None  # how far this node's clock is ahead of the leader's
 
 
 class HeartbeatSender:
@@ -101,10 +101,12 @@ class HeartbeatSender:
         hear: Callable[[str, LeaderSummary | None, float], None] = lambda _leader, _summary, _at: None,
         is_calm: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`report` makes the content of a heartbeat. `hear` gets the leader, its summary and the time of the response.
+        """Create a sender. Its callbacks run on the event loop's thread, so they must be quick.
 
-        The summary is None if the leader refused the heartbeat. `is_calm`: whether the leader can do without most of
-        them. All three run on the event loop's thread, so they must be quick.
+        Args:
+            report: Builds the content of a heartbeat.
+            hear: Gets the leader, its summary and the time of the response. The summary is None after a refusal.
+            is_calm: Returns whether this node is idle, so that it may skip heartbeats.
         """
         self._node = node
         self._calls = calls
@@ -118,17 +120,20 @@ class HeartbeatSender:
         self._measured = RoundTripAndSkew()
         self._wake = asyncio.Event()
         self._response: HeartbeatResponse | None = None
-        self._minimal_leader = ("", 0)  # node and session of the leader that has refused a whole report
-        self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
-        self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED_FIELDS fields
+
+        # What leaders can read. Each value is the node and session of a leader.
+        self._minimal_leader = ("", 0)  # it has refused a full report
+        self._reads_gauges = ("", 0)  # it reads the gauges of jobs
+        self._reads_extended = ("", 0)  # it reads the EXTENDED_FIELDS
+
         self.trouble = ""  # why the latest heartbeat did not reach the leader
-        self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
+        self.refusals: frozenset[str] = frozenset()  # the error codes with which the latest heartbeat was refused
         consensus.on_applied(self._on_applied)
         consensus.on_snapshot(self._on_snapshot)
 
     @property
     def answer(self) -> HeartbeatResponse | None:
-        """The leader's latest response; None before the first one, and while this node leads."""
+        """The leader's latest response, or None before the first one, and while this node leads."""
         return self._response
 
     @property
@@ -162,8 +167,9 @@ class HeartbeatSender:
         """Send one heartbeat, unless this node is the leader or knows of none."""
         leadership = self._consensus.state.roles.get(LEADER)
         if leadership is None or leadership.node == self._node:
-            self._response, self.trouble, self.refusals = None, "", frozenset()
+            self._record_response(None)
             return
+
         try:
             response = await self._send_compatible_report(leadership)
         except (CallError, ValidationError) as error:
@@ -173,11 +179,11 @@ class HeartbeatSender:
             self._record_failure(reason)
             self.refusals = error.codes if isinstance(error, CallError) else frozenset()
             return
-        self._response, self.trouble, self.refusals = response, "", frozenset()
+        self._record_response(response)
         self._on_response(leadership.node, response.word, self._clocks.monotonic())
 
     async def _send_compatible_report(self, leader: RoleLease) -> HeartbeatResponse:
-        """Send the whole report, or one without the optional fields, which an older leader refuses."""
+        """Send the full report. If the leader refuses it, as an older one does, omit the optional fields."""
         session = (leader.node, leader.session)
         if self._minimal_leader != session:
             try:
@@ -189,15 +195,18 @@ class HeartbeatSender:
                     self._minimal_leader = session
         return await self._post_report(session, OPTIONAL_FIELDS)
 
-    async def _post_report(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
-        leader = session[0]
+    async def _post_report(self, session: tuple[str, int], omitted_fields: Collection[str] = ()) -> HeartbeatResponse:
+        leader, _ = session
         report = self._report(self._measured)
-        if self._reads_extended != session or without:
-            without = (*without, *EXTENDED_FIELDS)
-        left_out = {**dict.fromkeys(without, True), **({} if self._reads_gauges == session else NO_GAUGES)}
-        body = report.model_dump_json(exclude=left_out, exclude_defaults=True).encode()
+        if self._reads_extended != session or omitted_fields:
+            omitted_fields = (*omitted_fields, *EXTENDED_FIELDS)
+        excluded: dict[str, Any] = dict.fromkeys(omitted_fields, True)
+        if self._reads_gauges != session:
+            excluded.update(NO_GAUGES)
+        body = report.model_dump_json(exclude=excluded, exclude_defaults=True).encode()
+
         wall = self._clocks.wall()
-        began = self._clocks.monotonic()
+        sent_at = self._clocks.monotonic()
         limit_s = min(self._interval_s, CALL_MAX_S)
         content = await self._calls.request(leader, "POST", PATH, body, timeout_s=limit_s, bytes_max=RESPONSE_BYTES_MAX)
         response = HeartbeatResponse.model_validate_json(content)
@@ -207,10 +216,18 @@ class HeartbeatSender:
             self._reads_gauges = session
         if response.reads_extended:
             self._reads_extended = session
-        round_trip_s = self._clocks.monotonic() - began
-        ahead_s = wall + round_trip_s / 2 - response.wall  # more than a report can say where a clock has no battery
+
+        # Assume that the leader read its clock halfway through the round trip. The result is clamped, because a clock
+        # without a battery can be further off than a report can express.
+        round_trip_s = self._clocks.monotonic() - sent_at
+        ahead_s = wall + round_trip_s / 2 - response.wall
         self._measured = RoundTripAndSkew(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
         return response
+
+    def _record_response(self, response: HeartbeatResponse | None) -> None:
+        self._response = response
+        self.trouble = ""
+        self.refusals = frozenset()
 
     def _record_failure(self, reason: str) -> None:
         self._skips_left = 0

@@ -21,7 +21,7 @@ from p2p.membership.voters.monitor import fetch_voter_reports
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import RingriftError
 
-UNKNOWN = "unknown_sender"  # code of a refusal
+UNKNOWN = "unknown_sender"  # the error code with which a voter refuses a non-member
 
 
 class MembershipStatus(Enum):
@@ -38,9 +38,10 @@ class OwnRemovalDetector:
     def __init__(
         self, node: str, calls: SignedRequestSender, forget_after_s: Callable[[], float], wall: Callable[[], float]
     ) -> None:
-        """`forget_after_s` returns the silence after which a node like this one is forgotten, 0 for never.
+        """Create the detector of one node.
 
-        `wall` gives unix seconds by the machine's clock, which keeps running while the machine sleeps.
+        `forget_after_s` returns the silence after which a node like this one is forgotten, 0 for never. `wall` gives
+        unix seconds by the machine's clock, which keeps running while the machine sleeps.
         """
         self._node = node
         self._calls = calls
@@ -53,28 +54,40 @@ class OwnRemovalDetector:
         self._connected_at = self._wall()
 
     async def check_membership(self, state: ClusterState, write_problem: str) -> MembershipStatus:
-        """Whether this node is still a member; `write_problem` is why the state cannot be written, "" when it can."""
+        """Return whether this node is still a member, was removed, or was forgotten.
+
+        `write_problem` says why the state cannot be written, and is "" if it can.
+        """
         is_member = state.find_node(self._node) is not None
         if is_member and (not write_problem or self._connected_at is None):
             self.mark_known_to_cluster()
-        if self._connected_at is None or (
-            is_member and not (write_problem and await self._is_unknown_to_voters(state))
-        ):
+        if self._connected_at is None:  # it has not joined yet
             return MembershipStatus.MEMBER
+        if is_member and write_problem:  # its copy of the state may be outdated
+            is_member = not await self._is_unknown_to_voters(state)
+        if is_member:
+            return MembershipStatus.MEMBER
+
         away_s = self._wall() - self._connected_at
         return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s() <= away_s else MembershipStatus.REMOVED
 
     async def _is_unknown_to_voters(self, state: ClusterState) -> bool:
-        """Whether a majority of the other voters refuses this node because it is not a member."""
+        """Return whether a majority of the other voters refuses this node because it is not a member."""
         leadership = state.roles.get(LEADER)
-        voters = {*state.voters, *(() if leadership is None else (leadership.node,))} - {self._node}
-        found = await fetch_voter_reports(self._calls, sorted(voters))
-        unknown = sum(isinstance(response, CallError) and UNKNOWN in response.codes for response in found.values())
-        return 2 * unknown > len(voters)
+        voters = set(state.voters)
+        if leadership is not None:
+            voters.add(leadership.node)
+        voters.discard(self._node)
+
+        responses = await fetch_voter_reports(self._calls, sorted(voters))
+        refusal_count = sum(
+            isinstance(response, CallError) and UNKNOWN in response.codes for response in responses.values()
+        )
+        return 2 * refusal_count > len(voters)
 
 
 def describe_removed_node(node: str, data_dir: Path) -> str:
-    """A message for the user of a removed node: what has happened, and how the node can join again."""
+    """Return a message for the user of a removed node: what has happened, and how the node can join again."""
     return (
         f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift-p2p "
         f"voters leave --data-dir {data_dir}, then start it with --peers"
@@ -82,7 +95,7 @@ def describe_removed_node(node: str, data_dir: Path) -> str:
 
 
 def describe_removed_guest(node: str, data_dir: Path) -> str:
-    """The same for a guest, which cannot tell why its cluster does not know it."""
+    """Return the message for the user of a removed guest, which cannot tell why it was removed."""
     return (
         f"{node} was removed from its cluster: its token expired or was revoked, or the machine was offline for too "
         "long; ask the cluster's owner for a new token (ringrift-p2p tokens create), then run: ringrift-p2p tokens use "

@@ -36,15 +36,15 @@ class LeavePlan:
     folder: NodeFolder
     node: str
     cluster_id: str
-    logs: tuple[str, ...]  # what the folder holds of the state, as text
+    logs: tuple[str, ...]  # descriptions of the copies of the state that the folder holds
 
     def summary_lines(self) -> list[str]:
-        """What the user should know before the node leaves."""
-        held = " and ".join(self.logs)
+        """Return what the user should know before the node leaves."""
+        logs_text = " and ".join(self.logs)
         lines = [f"node {self.node} of the cluster {self.cluster_id or 'that it has not joined yet'}"]
-        if held:
+        if logs_text:
             lines.append(
-                f"it holds {held}; this data will be set aside, and any cluster state that exists only on this "
+                f"it holds {logs_text}; this data will be set aside, and any cluster state that exists only on this "
                 "node will be lost"
             )
         lines.append(
@@ -55,7 +55,10 @@ class LeavePlan:
 
 @contextmanager
 def lock_and_plan_leave(root: Path) -> Iterator[LeavePlan]:
-    """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
+    """Lock the folder of a stopped node until the block ends.
+
+    Raises RingriftError if it is running or has no cluster.
+    """
     with stopped_node.lock_stopped_node(root) as folder:
         facts = stopped_node.read_node_facts(folder)
         logs = []
@@ -70,22 +73,23 @@ def lock_and_plan_leave(root: Path) -> Iterator[LeavePlan]:
         yield LeavePlan(folder, str(facts.get(NAME_FACT) or ""), str(facts.get(CLUSTER_ID_FACT) or ""), tuple(logs))
 
 
-def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
-    """Make the node forget its cluster; return the new path of its log, if it had one.
+def leave_cluster(plan: LeavePlan, at: datetime) -> Path | None:
+    """Make the node forget its cluster, and return the new path of its log, if it had one.
 
     After an interruption, calling it again finishes the work.
     """
-    log = found.folder.log
+    log = plan.folder.log
     archived = stopped_node.rename_folder_aside(log, "left", at) if log.exists() else None
-    stopped_node.write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
+    stopped_node.write_node_facts(plan.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived
 
 
 @contextmanager
 def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
-    """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
+    """Lock a stopped node's folder, and yield the cluster id that it has adopted, or None if there is none.
 
-    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: its id is final.
+    Raises RingriftError if a node is running there, if none ever ran there, or if the cluster was founded, which makes
+    its id final.
     """
     if read_socket_record(root) is not None:
         raise RingriftError(f"a node is running in {root}: stop it first")
@@ -96,10 +100,10 @@ def lock_adopted_id(root: Path) -> Iterator[ForgettableClusterId | None]:
                 f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
                 f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
             )
-        found = parse_adopted_id(facts)
-        yield None if found is None else ForgettableClusterId(folder, found)
+        adoption = parse_adopted_id(facts)
+        yield None if adoption is None else ForgettableClusterId(folder, adoption)
 
 
-def forget_cluster_id(found: ForgettableClusterId) -> None:
-    """Remove the adopted id and the stored contacts; durable when this returns."""
-    stopped_node.write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})
+def forget_cluster_id(adopted_id: ForgettableClusterId) -> None:
+    """Durably remove the adopted id and the stored contacts."""
+    stopped_node.write_node_facts(adopted_id.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})

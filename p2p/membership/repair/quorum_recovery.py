@@ -32,7 +32,7 @@ from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
-from p2p.membership.repair import stopped_node as stopped
+from p2p.membership.repair import stopped_node
 from p2p.membership.repair.stopped_node import rename_folder_aside, write_node_facts
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
@@ -40,10 +40,10 @@ from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounde
 LINEAGE_BYTES_MAX = 1 << 20
 SEQ_LEAP = 1_000_000  # more commands than the others can have agreed on since they were heard
 ID_BYTES = 16
-NAMED_MAX = 50  # members that are named
+NAMED_MAX = 50  # most members that the summary names
 DIGEST_CHARS = 10
 RECOVERED = "group.recovered"
-LOST = "lost"  # in the name under which the old group is kept
+LOST = "lost"  # the label in the name of the old group's archived folder
 
 
 class ClusterLineage(BaseModel):
@@ -62,27 +62,28 @@ class RecoveryPlan:
     node: str
     state: ClusterState
     version: int
-    voters: tuple[str, ...]  # by its log
+    voters: tuple[str, ...]  # the voters according to the node's log
     uncertain: int  # commands at the end that were not known to be agreed on
     is_incomplete: bool  # it began with an empty disk and has not had all of a leader's log
     interrupted: bool  # an earlier recovery has written everything but not finished
     copied: bool = False  # it did not vote: this is its copy of the state
 
     def summary_lines(self) -> list[str]:
-        """What the user should know before the recovery."""
+        """Return what the user should know before the recovery."""
         state = self.state
-        at = datetime.fromtimestamp(state.now, UTC)
+        last_at = f"{datetime.fromtimestamp(state.now, UTC):%Y-%m-%d %H:%M:%S}"
         learners = sorted(state.learners.items())
-        champions = [f"{game} {it.champion[:DIGEST_CHARS]}" for game, it in learners if it.champion]
+        champions = [f"{game} {learner.champion[:DIGEST_CHARS]}" for game, learner in learners if learner.champion]
         members = [*sorted(state.members)]
         more = f" and {len(members) - NAMED_MAX} more" if len(members) > NAMED_MAX else ""
         voters = ", ".join(self.voters) or "the leader alone"
         lines = [
             f"node {self.node} of the cluster {state.cluster_id}; voters: {voters}",
-            f"version {self.version}, seq {state.seq}, epoch {state.epoch}, last command at {at:%Y-%m-%d %H:%M:%S} UTC",
+            f"version {self.version}, seq {state.seq}, epoch {state.epoch}, last command at {last_at} UTC",
             f"champions: {', '.join(champions) or 'none yet'}",
             f"members: {', '.join(members[:NAMED_MAX])}{more}",
         ]
+
         if self.interrupted:
             return [*lines, "an unfinished recovery on this node will now be completed"]
         if self.uncertain:
@@ -119,16 +120,17 @@ class RecoveryResult:
 def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
     """Lock the folder of a stopped node until the block ends, and read its state without writing to its log.
 
-    RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
+    Raises RingriftError if the node is running or has no state, and StorageError if its log or its copy is damaged.
     """
-    with stopped.lock_stopped_node(root) as folder:
-        fresh = folder.log / RECOVERED
-        node = str(stopped.read_node_facts(folder).get(stopped.NAME_FACT) or "")
-        interrupted = fresh.exists() and not folder.group.exists()
-        path = fresh if interrupted else folder.group
+    with stopped_node.lock_stopped_node(root) as folder:
+        recovered_group = folder.log / RECOVERED
+        node = str(stopped_node.read_node_facts(folder).get(stopped_node.NAME_FACT) or "")
+        interrupted = recovered_group.exists() and not folder.group.exists()
+        path = recovered_group if interrupted else folder.group
         store = RaftStore(DiskFolder(path))
         if path.exists():
             store.load_read_only()
+
         if store.snapshot is not None:
             state, version, uncertain = replay_log(store)
             is_incomplete = store.must_not_vote
@@ -155,7 +157,10 @@ def lock_and_plan_recovery(root: Path) -> Iterator[RecoveryPlan]:
 
 
 def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
-    """Apply all commands of a voter's log: the state, its version, and how many were not known to be agreed on."""
+    """Apply all commands in a voter's log.
+
+    Returns the state, its version, and the number of commands that were not known to be committed.
+    """
     machine = StateMachine()
     base = store.snapshot
     assert base is not None
@@ -166,40 +171,52 @@ def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
         for payload in decode_payloads(command):
             state, _ = machine.apply(state, payload[TAG_BYTES:])
             version += 1
-            uncertain += index > store.getRaftCommitIndex()
+            if index > store.getRaftCommitIndex():
+                uncertain += 1
     return state, version, uncertain
 
 
-def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
-    """Turn the folder into that of a new cluster with this node alone; StorageError if the disk fails."""
-    folder = found.folder
-    fresh = found.folder.log / RECOVERED
-    if found.interrupted:
-        cluster_id = str(found.state.cluster_id)
+def recover_as_new_cluster(plan: RecoveryPlan, at: datetime) -> RecoveryResult:
+    """Turn the folder into that of a new cluster with this node alone.
+
+    Raises StorageError if the disk fails.
+    """
+    folder = plan.folder
+    recovered_group = plan.folder.log / RECOVERED
+    if plan.interrupted:
+        cluster_id = str(plan.state.cluster_id)
         archived = max(folder.log.glob(f"{folder.group.name}.{LOST}-*"), default=folder.log)
     else:
         cluster_id = secrets.token_hex(ID_BYTES)
-        shutil.rmtree(fresh, ignore_errors=True)
-        _write_new_cluster_log(fresh, found, cluster_id)
-        write_lineage(folder, cluster_id, [found.state.cluster_id])
-        old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
-        archived = [rename_folder_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
-    facts = {CLUSTER_ID_FACT: cluster_id, stopped.NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
+        shutil.rmtree(recovered_group, ignore_errors=True)
+        _write_new_cluster_log(recovered_group, plan, cluster_id)
+        write_lineage(folder, cluster_id, [plan.state.cluster_id])
+        old_folders = [path for path in (folder.group, folder.state_copy.parent) if path.exists()]
+        archives = [rename_folder_aside(path, LOST, at) for path in old_folders]
+        archived = archives[-1] if plan.copied else archives[0]
+
+    facts = {CLUSTER_ID_FACT: cluster_id, stopped_node.NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
     write_node_facts(folder, facts)
-    fresh.rename(folder.group)
+    recovered_group.rename(folder.group)
     fsync_folder(folder.log)
     return RecoveryResult(cluster_id, archived)
 
 
 def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
-    """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
+    """Record the ids of the clusters that a new one continues.
+
+    Raises StorageError if the disk fails.
+    """
     lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
     make_folder(folder.cluster_lineage.parent)
     write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
 
 
 def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
-    """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
+    """Return the ids of the clusters that a cluster continues, if it was founded in this folder.
+
+    Raises StorageError if damaged.
+    """
     if not exists(folder.cluster_lineage):
         return ()
     try:
@@ -209,18 +226,19 @@ def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, 
     return lineage.predecessors if lineage.cluster_id == cluster_id else ()
 
 
-def _write_new_cluster_log(path: Path, found: RecoveryPlan, cluster_id: str) -> None:
-    new: dict[str, object] = {
+def _write_new_cluster_log(path: Path, plan: RecoveryPlan, cluster_id: str) -> None:
+    new_fields: dict[str, object] = {
         "cluster_id": cluster_id,
-        "voters": (found.node,),
+        "voters": (plan.node,),
         "roles": {},
         "admin_token": None,
-        "seq": found.state.seq + SEQ_LEAP,
+        "seq": plan.state.seq + SEQ_LEAP,
     }
     store = RaftStore(DiskFolder(path))
     store.open()
     try:
-        store.bootstrap_group(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))
+        snapshot = StateMachine().dump(plan.state.model_copy(update=new_fields))
+        store.bootstrap_group(plan.version, snapshot, voters=(plan.node,))
     finally:
         store.close()
     fsync_folder(path.parent)

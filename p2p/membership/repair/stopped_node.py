@@ -14,18 +14,19 @@ from managers.machine.state_manager import StateManager
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import fsync_folder
 
-NAME_FACT = "node_id"  # under which the name of the node is kept
-NON_VOTER_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
-GUEST_FACT = "guest"  # that the node was invited: its key is known, so it does not ask to be admitted
-SCHEMA_FACT = "schema_version"  # of its cluster: it accepts no older snapshot from a voter that was locked out
-REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not rejoin automatically
+# The names of the facts that a node stores outside the replicated state.
+NAME_FACT = "node_id"  # the name of the node
+NON_VOTER_FACT = "follows"  # set if the node has followed voters; it then has no log, and must not start one
+GUEST_FACT = "guest"  # set if the node was invited; its key is known, so it does not ask to be admitted
+SCHEMA_FACT = "schema_version"  # the cluster's schema; older snapshots, from locked-out voters, are refused
+REMOVED_FACT = "removed"  # set if a person has removed the node, which then must not rejoin automatically
 
 
 @contextmanager
 def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
     """Lock a stopped node's folder until the block ends.
 
-    FolderInUseError while one of its processes runs, RingriftError if no node ever ran in this folder.
+    Raises FolderInUseError while one of its processes runs, and RingriftError if no node ever ran in this folder.
     """
     folder = NodeFolder(root)
     if not folder.node_state.exists():
@@ -52,7 +53,7 @@ def read_node_facts(folder: NodeFolder, monotonic: Callable[[], float] = time.mo
 def write_node_facts(
     folder: NodeFolder, facts: Mapping[str, Json], monotonic: Callable[[], float] = time.monotonic
 ) -> None:
-    """Store facts of a node by name, None deletes one; they are on the disk when this returns."""
+    """Durably store facts of a node by name. A value of None deletes the fact."""
 
     async def write() -> None:
         async with StateManager(folder.node_state, monotonic) as store:
@@ -62,7 +63,7 @@ def write_node_facts(
 
 
 def rename_folder_aside(path: Path, label: str, at: datetime) -> Path:
-    """Rename a folder so that it is kept with a label and a date in its name; return the new path."""
+    """Rename a folder so that it is kept with a label and a date in its name, and return the new path."""
     archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)
     fsync_folder(path.parent)

@@ -11,22 +11,25 @@ from p2p.membership.repair.quorum_recovery import replay_log
 
 
 def read_stopped_node_state(paths: NodeFolder) -> tuple[ClusterState, int, tuple[str, ...]]:
-    """The state of a stopped node, the number of commands that led to it, and damaged snapshots of its log.
+    """Return a stopped node's state, the number of commands that led to it, and the damaged snapshots of its log.
 
-    It comes from the log of a cluster of one, from that of a voter, or from the copy of a non-voter.
-    StorageError if it is unreadable.
+    The state comes from a voter's log, a single-node log or a non-voter's copy. Raises StorageError if it is
+    unreadable.
     """
     machine = StateMachine()
     store = RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.load_read_only()
     if not store.has_no_snapshot:
-        return *replay_log(store)[:2], ()
-    found = read_log_folder(DiskFolder(paths.log))
-    if found is None:
+        state, version, _ = replay_log(store)
+        return state, version, ()
+
+    log = read_log_folder(DiskFolder(paths.log))
+    if log is None:
         copy = read_state_copy(paths.state_copy)
         return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())
-    state = machine.initial() if found.snapshot is None else machine.load(found.snapshot)
-    for record in found.records:
+
+    state = machine.initial() if log.snapshot is None else machine.load(log.snapshot)
+    for record in log.records:
         state, _ = machine.apply(state, record)
-    return state, found.number + len(found.records), found.damaged
+    return state, log.number + len(log.records), log.damaged

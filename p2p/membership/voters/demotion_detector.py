@@ -16,10 +16,10 @@ from p2p.membership.voters.monitor import QUERIED_MAX, VoterMonitor, fetch_voter
 from p2p.membership.voters.status_reports import VoterReport
 from p2p.transport.client.signed_calls import CallError
 
-LEADERLESS_S = 3.0  # without a leader; an election is over before that
-PAUSE_S = 5.0  # between two rounds of queries
-NAMED_MAX = 4  # nodes that a message names
-OTHER_CLUSTER = "other_cluster"  # code of a refusal
+LEADERLESS_S = 3.0  # queries begin after this long without a leader; an election takes less
+PAUSE_S = 5.0  # the pause between two rounds of queries
+NAMED_MAX = 4  # most nodes that a message names
+OTHER_CLUSTER = "other_cluster"  # the error code with which a node of another cluster refuses a call
 
 logger = logging.getLogger(__name__)
 
@@ -35,7 +35,10 @@ class DemotionDetector:
         on_contacts: Callable[[Iterable[NodeContact]], None],
         monotonic: Callable[[], float],
     ) -> None:
-        """`on_contacts` gets addresses of voters that this node's state may not have."""
+        """Create the detector of one voter.
+
+        `on_contacts` gets addresses of voters that this node's state may not have.
+        """
         self._node = node
         self._calls = calls
         self._voters = voters
@@ -47,7 +50,7 @@ class DemotionDetector:
         self.message = ""
 
     async def check_demoted(self, state: ClusterState, *, leaderless: bool) -> bool:
-        """Whether the other voters have replaced this node; `leaderless` is whether it has no leader now."""
+        """Return whether the other voters have replaced this node. `leaderless` is whether it has no leader now."""
         now = self._monotonic()
         if not leaderless:
             self._leaderless_since = None
@@ -57,66 +60,75 @@ class DemotionDetector:
             self._leaderless_since = now
         if now - self._leaderless_since < LEADERLESS_S or now < self._next_query_at:
             return False
+
         own = self._voters.own_voter_report()
-        found = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
-        found |= await fetch_voter_reports(self._calls, self._discover_voters(found))
+        responses = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
+        responses |= await fetch_voter_reports(self._calls, self._discover_voters(responses))
         self._next_query_at = self._monotonic() + PAUSE_S
-        reports = [it for it in found.values() if isinstance(it, VoterReport)]
-        without = [it for it in reports if proves_demotion(own, it)]
-        if reports or find_other_cluster_nodes(found):
-            self.message = describe_demotion(found, without)
-        if without:
-            self._on_contacts(collect_contacts(without))
+
+        reports = [response for response in responses.values() if isinstance(response, VoterReport)]
+        proofs = [report for report in reports if proves_demotion(own, report)]
+        if reports or find_other_cluster_nodes(responses):
+            self.message = describe_demotion(responses, proofs)
+        if proofs:
+            self._on_contacts(collect_contacts(proofs))
             logger.warning("voters: %s", self.message)
-        return bool(without)
+        return bool(proofs)
 
     def _choose_nodes_to_query(self, own: VoterReport, state: ClusterState) -> list[str]:
-        """The voters that this node knows, and some of the other members, different ones in each round."""
+        """Return the voters that this node knows, and some of the other members, different ones in each round."""
         voters = sorted({*own.voters, *own.wanted} - {self._node})[:QUERIED_MAX]
         others = sorted(node for node in state.members if node != self._node and node not in voters)
         count = min(QUERIED_MAX - len(voters), len(others))
-        some = [others[(self._turn + offset) % len(others)] for offset in range(count)]
+        chosen_others = [others[(self._turn + offset) % len(others)] for offset in range(count)]
         self._turn += count
-        return [*voters, *some]
+        return [*voters, *chosen_others]
 
-    def _discover_voters(self, found: Mapping[str, VoterReport | CallError]) -> list[str]:
-        """The voters that are named in the responses and were not queried yet; reports their addresses."""
-        reports = [it for it in found.values() if isinstance(it, VoterReport)]
+    def _discover_voters(self, responses: Mapping[str, VoterReport | CallError]) -> list[str]:
+        """Return the voters that the responses name and that were not queried yet, and report their addresses."""
+        reports = [response for response in responses.values() if isinstance(response, VoterReport)]
         self._on_contacts(collect_contacts(reports))
-        return sorted({node for it in reports for node in it.wanted} - {self._node, *found})
+        return sorted({node for report in reports for node in report.wanted} - {self._node, *responses})
 
 
 def proves_demotion(own: VoterReport, other: VoterReport) -> bool:
-    """Whether a voter's status proves that the voters have replaced this node."""
-    same = other.cluster_id == own.cluster_id and other.version >= own.version and other.epoch >= own.epoch
-    return same and other.serves and own.node not in {*other.voters, *other.wanted}
+    """Return whether a voter's status proves that the voters have replaced this node."""
+    is_up_to_date = other.cluster_id == own.cluster_id and other.version >= own.version and other.epoch >= own.epoch
+    return is_up_to_date and other.serves and own.node not in {*other.voters, *other.wanted}
 
 
 def collect_contacts(reports: Iterable[VoterReport]) -> list[NodeContact]:
-    """The addresses of voters, from the status of several nodes."""
-    found: dict[str, NodeContact] = {}
-    for it in reports:
-        for contact in it.contacts:
-            found.setdefault(contact.node, contact)
-    return [*found.values()][:CONTACTS_MAX]
+    """Return the addresses of voters, from the status of several nodes."""
+    contacts_by_node: dict[str, NodeContact] = {}
+    for report in reports:
+        for contact in report.contacts:
+            contacts_by_node.setdefault(contact.node, contact)
+    return [*contacts_by_node.values()][:CONTACTS_MAX]
 
 
-def describe_demotion(found: Mapping[str, VoterReport | CallError], without: list[VoterReport]) -> str:
-    """The finding as a message for the user; "" if there is none."""
-    if without:
-        latest = max(without, key=lambda it: it.version)
+def describe_demotion(responses: Mapping[str, VoterReport | CallError], proofs: list[VoterReport]) -> str:
+    """Return a message about a demotion or another cluster, or "" if neither was found.
+
+    `proofs` are the reports that prove the demotion.
+    """
+    if proofs:
+        latest = max(proofs, key=lambda report: report.version)
         return (
             f"this node is no longer a voter and will continue as a non-voter: {latest.node} reports that the "
             f"voters are {', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
         )
-    if elsewhere := find_other_cluster_nodes(found):
+    if foreign_nodes := find_other_cluster_nodes(responses):
         return (
-            f"found another cluster at {', '.join(elsewhere[:NAMED_MAX])}: if it was recovered from this one, "
+            f"found another cluster at {', '.join(foreign_nodes[:NAMED_MAX])}: if it was recovered from this one, "
             "stop this node and make it leave (ringrift-p2p voters leave)"
         )
     return ""
 
 
-def find_other_cluster_nodes(found: Mapping[str, VoterReport | CallError]) -> list[str]:
-    """The nodes at whose addresses another cluster responds."""
-    return [node for node, it in found.items() if isinstance(it, CallError) and OTHER_CLUSTER in it.codes]
+def find_other_cluster_nodes(responses: Mapping[str, VoterReport | CallError]) -> list[str]:
+    """Return the nodes at whose addresses another cluster responds."""
+    return [
+        node
+        for node, response in responses.items()
+        if isinstance(response, CallError) and OTHER_CLUSTER in response.codes
+    ]

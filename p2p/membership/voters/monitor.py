@@ -24,9 +24,9 @@ from p2p.transport.client.signed_calls import CallError
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
 
-REQUEST_S = 3.0  # for one node
-RESPONSE_BYTES_MAX = 2 << 20  # members that are not heard are named
-QUERIED_MAX = 16  # nodes at once
+REQUEST_S = 3.0  # time limit for one node's response
+RESPONSE_BYTES_MAX = 2 << 20  # a report may name every member as silent
+QUERIED_MAX = 16  # most nodes that are queried at once
 REPORT_ROUTE = "/cluster/standing"
 
 
@@ -44,7 +44,7 @@ class VoterMonitor:
         self._consensus = consensus
         self._calls = calls
         self._monotonic = monotonic
-        self._missing: dict[str, float] = {}  # since when, by voter
+        self._missing: dict[str, float] = {}  # when each disconnected voter was first missed
         self.copy_holders: set[str] = set()  # nodes that do not vote and have reported a copy of the state on disk
 
     @property
@@ -55,7 +55,7 @@ class VoterMonitor:
 
     @property
     def current_voters(self) -> tuple[str, ...]:
-        """The nodes that vote now, as far as this one knows; the voters in the state are those that should."""
+        """The nodes that vote now, as far as this one knows. The state lists those that should vote."""
         engine = self._consensus.engine
         if isinstance(engine, RaftConsensus):
             return () if engine.voter_status is None else engine.voter_status.voters
@@ -70,13 +70,13 @@ class VoterMonitor:
 
     @property
     def cluster_write_problem(self) -> str:
-        """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
+        """Why no node can write to the replicated state, or "" if some node may be able to."""
         engine = self._consensus.engine
         is_local_problem = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
         return "" if is_local_problem else self._consensus.write_problem
 
     def on_leader_unresponsive(self, leader: str) -> None:
-        """The leader is not responding: ask another voter who the leader is now, if there is another."""
+        """Stop polling an unresponsive leader, so that another voter can say who leads now."""
         if isinstance(self._consensus.engine, NonVoterConsensus) and len(self._consensus.state.voters) > 1:
             self._consensus.engine.leave_voter(leader)
 
@@ -95,7 +95,7 @@ class VoterMonitor:
         self._missing = {node: self._missing.get(node, now) for node in missing}
 
     def own_voter_report(self) -> VoterReport:
-        """This node's own status; only for the event loop's thread."""
+        """Return this node's own report. Call this only on the event loop's thread."""
         consensus = self._consensus
         node = self._node
         state = consensus.state
@@ -105,12 +105,15 @@ class VoterMonitor:
         leader = None if leadership is None else leadership.node
         term = None
         serves = False
+
+        # A voter knows more from Raft than the replicated state says.
         if isinstance(engine, RaftConsensus):
-            found = engine.voter_status
-            voters = () if found is None else found.voters
-            leader = None if found is None else found.leader
-            term = None if found is None else found.term
-            serves = found is not None and found.quorum and leader is not None and node.name in voters
+            status = engine.voter_status
+            voters = () if status is None else status.voters
+            leader = None if status is None else status.leader
+            term = None if status is None else status.term
+            serves = status is not None and status.quorum and leader is not None and node.name in voters
+
         return VoterReport(
             node=node.name,
             runs=_consensus_mode(engine),
@@ -130,39 +133,40 @@ class VoterMonitor:
         )
 
     async def collect_status(self) -> VotersResponse:
-        """The status of all voters, from this node and from those that respond now."""
+        """Return the status of all voters, from this node and from those that respond now."""
         own = self.own_voter_report()
         now = self._monotonic()
         others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
         return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
 
     def _explain_voter_selection(self) -> str:
-        """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
+        """Describe what the choice of voters is waiting for, and which members cannot be dialled and so cannot vote."""
         waits = self._node.status.voter_change_wait
         members = self._consensus.state.members.values()
-        unreachable = ", ".join(it.node for it in members if not it.addresses)
+        unreachable = ", ".join(member.node for member in members if not member.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits
         return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
 
 async def fetch_voter_reports(calls: SignedRequestSender, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
-    """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
+    """Query the first QUERIED_MAX nodes concurrently, and return each one's report or error, by node."""
     names = [*nodes][:QUERIED_MAX]
-    return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
+    responses = await asyncio.gather(*(_fetch_report(calls, node) for node in names))
+    return dict(zip(names, responses, strict=True))
 
 
 async def _fetch_report(calls: SignedRequestSender, node: str) -> VoterReport | CallError:
     try:
         content = await calls.request(node, "GET", REPORT_ROUTE, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
-        found = VoterReport.model_validate_json(content)
+        report = VoterReport.model_validate_json(content)
     except CallError as error:
         return error
     except ValidationError:
         return CallError(node, "it appears to run another version of RingRift")
-    if found.node != node:
-        return CallError(node, f"a different node ({found.node}) is responding at its address")
-    return found
+    if report.node != node:
+        return CallError(node, f"a different node ({report.node}) is responding at its address")
+    return report
 
 
 def _consensus_mode(engine: object) -> Literal["alone", "voter", "follower"]:

@@ -7,7 +7,7 @@ from pydantic import Field
 from managers.state.printable_line import Line
 from managers.state.records.base import ClusterId, Count, Name, StateRecord
 
-VOTERS_MAX = 64  # in a report; there are never more than five, and those that are on their way
+VOTERS_MAX = 64  # most voters in a report; there are at most five, plus those that are being added or removed
 Seconds = Annotated[float, Field(ge=0, le=1e9)]
 
 
@@ -16,9 +16,9 @@ class VoterRow(StateRecord):
 
     node: Name
     place: Literal["leader", "voter", "coming in", "leaving"]
-    connected: bool | None  # with the reporting node; None where that does not vote either
+    connected: bool | None  # whether the reporting node is connected to it; None if that node does not vote
     missing_s: Seconds | None  # how long it has been silent; None if it is in contact
-    epoch: Count | None  # this and the next two as it reports them; None if it does not respond
+    epoch: Count | None  # epoch, seq and version come from the voter, and are None if it does not respond
     seq: Count | None
     version: Count | None
     trouble: Line  # why it cannot write, or cannot be queried
@@ -27,7 +27,7 @@ class VoterRow(StateRecord):
 class VotersResponse(StateRecord):
     """The voters and the leader, as one node sees them."""
 
-    node_id: Name  # that reports
+    node_id: Name  # the reporting node
     cluster_id: ClusterId | Literal[""]
     leader_id: Name | None
     term: Count | None  # None in a cluster of one, and at a node that does not vote
@@ -35,5 +35,5 @@ class VotersResponse(StateRecord):
     seq: Count
     version: Count
     trouble: Line  # why the state cannot be written to from here; "" when it can
-    waits_for: Line  # what the choice of voters waits for, per the leader; "" for nothing, or where none responds
+    waits_for: Line  # what the leader's choice of voters is waiting for; "" if nothing, or if it is unknown
     voters: Annotated[tuple[VoterRow, ...], Field(max_length=VOTERS_MAX)]

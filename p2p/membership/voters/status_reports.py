@@ -19,18 +19,18 @@ class VoterReport(StateRecord):
     """A node's own part in the consensus: whether it votes, the voters and leader it knows, how far its state is."""
 
     node: Name
-    runs: Literal["alone", "voter", "follower"]  # what its state runs over
+    runs: Literal["alone", "voter", "follower"]  # its kind of consensus: a single-node log, Raft, or polling a voter
     cluster_id: ClusterId | Literal[""]
     epoch: Count
     seq: Count
     version: Count
     wanted: Voters  # who should vote, by its state
-    voters: Voters  # who votes, by its log; for a node that does not vote the same as `wanted`
-    leader: Name | None  # of the voters, as it hears; of the leadership in the state where it does not vote
-    term: Count | None  # of the voters; None where it does not vote
-    serves: bool  # it is a voter among a majority that it hears, with a leader
+    voters: Voters  # who votes, by its log; a non-voter repeats `wanted`
+    leader: Name | None  # the Raft leader; a non-voter names the leader in its state
+    term: Count | None  # the Raft term; None at a non-voter
+    serves: bool  # whether it is a voter that has a leader and is connected to a majority
     trouble: Line  # why it cannot write to the state
-    waits_for: Line  # what the choice of voters waits for; "" where it does not decide
+    waits_for: Line  # what the choice of voters is waiting for; "" except at the leader
     silent_s: Annotated[dict[Name, Seconds], Field(max_length=MEMBERS_MAX)]  # members that the leader does not hear
     contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)]  # where voters are reached
 
@@ -43,25 +43,28 @@ def merge_voter_reports(
     `missing_s` has the voters that this node is not connected to, and for how long. Those that the leader reports as
     silent are added.
     """
-    known = {node: it for node, it in others.items() if isinstance(it, VoterReport)}
-    leading = next((it for it in (own, *known.values()) if it.node == own.leader), None)
-    silent_s = {} if leading is None else leading.silent_s
+    reports = {node: report for node, report in others.items() if isinstance(report, VoterReport)}
+    leader_report = next((report for report in (own, *reports.values()) if report.node == own.leader), None)
+    silent_s = {} if leader_report is None else leader_report.silent_s
+
     rows = []
     for node in sorted({*own.voters, *own.wanted})[:VOTERS_MAX]:
-        found = own if node == own.node else known.get(node)
+        report = own if node == own.node else reports.get(node)
         response = others.get(node)
+        trouble = "" if report is None else report.trouble
         missing = max(missing_s.get(node, 0.0), silent_s.get(node, 0.0))
         row = VoterRow(
             node=node,
             place=_voter_role(own, node),
-            connected=True if node == own.node else None if own.runs != "voter" else node not in missing_s,
+            connected=_is_connected(own, node, missing_s),
             missing_s=missing or None,
-            epoch=None if found is None else found.epoch,
-            seq=None if found is None else found.seq,
-            version=None if found is None else found.version,
-            trouble=str(response) if isinstance(response, CallError) else "" if found is None else found.trouble,
+            epoch=None if report is None else report.epoch,
+            seq=None if report is None else report.seq,
+            version=None if report is None else report.version,
+            trouble=str(response) if isinstance(response, CallError) else trouble,
         )
         rows.append(row)
+
     return VotersResponse(
         node_id=own.node,
         cluster_id=own.cluster_id,
@@ -71,9 +74,16 @@ def merge_voter_reports(
         seq=own.seq,
         version=own.version,
         trouble=own.trouble,
-        waits_for="" if leading is None else leading.waits_for,
+        waits_for="" if leader_report is None else leader_report.waits_for,
         voters=tuple(rows),
     )
+
+
+def _is_connected(own: VoterReport, node: str, missing_s: Mapping[str, float]) -> bool | None:
+    """Return whether this node is connected to a voter, or None if it does not vote and so cannot tell."""
+    if node == own.node:
+        return True
+    return node not in missing_s if own.runs == "voter" else None
 
 
 def _voter_role(own: VoterReport, node: str) -> Literal["leader", "voter", "coming in", "leaving"]:
