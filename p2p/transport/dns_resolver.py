@@ -18,9 +18,9 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from p2p.transport.request_source import is_ip_address
 
-STALE_AFTER_S = 1.0  # wait for a lookup before the last addresses are used; less than every connect timeout
-NAMES_MAX = 1024  # pending lookups, and names whose last addresses are stored
-WARNING_S = 600.0  # between two log lines about failing lookups
+STALE_AFTER_S = 1.0  # after this wait for a lookup, the last addresses are used; less than any connect timeout
+NAMES_MAX = 1024  # limits both the pending lookups and the names whose last addresses are stored
+WARNING_S = 600.0  # the least time between two log lines about failing lookups
 NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
 
 Endpoint = tuple[str, int]
@@ -29,35 +29,42 @@ logger = logging.getLogger(__name__)
 
 
 class DnsResolver(AbstractResolver):
-    """Safe to use from several event loops."""
+    """Resolves names in daemon threads. It is safe to use from several event loops."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._pending: dict[Endpoint, tuple[Future[list[AddrInfoType]], float]] = {}  # with the start time
+        # Each pending lookup, with its start time.
+        self._pending: dict[Endpoint, tuple[Future[list[AddrInfoType]], float]] = {}
         self._last_addresses: OrderedDict[Endpoint, list[AddrInfoType]] = OrderedDict()
         self._warned_at = -WARNING_S
 
     async def lookup(self, host: str, port: int) -> list[AddrInfoType]:
-        """The TCP addresses of a host; raises what `socket.getaddrinfo` raises. The caller sets the timeout."""
+        """Return the TCP addresses of a host.
+
+        Raises what `socket.getaddrinfo` raises. The caller sets the timeout.
+        """
         if is_ip_address(host):
             return list(await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM))
-        stale = self._last_addresses.get((host, port))
+
+        last_addresses = self._last_addresses.get((host, port))
         try:
             future, started_at = self._start_lookup((host, port))
-            async with asyncio.timeout(None if stale is None else started_at + STALE_AFTER_S - time.monotonic()):
+            timeout_s = None if last_addresses is None else started_at + STALE_AFTER_S - time.monotonic()
+            async with asyncio.timeout(timeout_s):
                 return await asyncio.wrap_future(future)
         except OSError as error:
-            if stale is None or not _is_temporary_error(error):
+            if last_addresses is None or not _is_temporary_error(error):
                 raise
+
         if time.monotonic() >= self._warned_at + WARNING_S:
             self._warned_at = time.monotonic()
             logger.warning("the DNS lookup of %s is slow or failing; using its last known address", host)
-        return stale
+        return last_addresses
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
     ) -> list[ResolveResult]:
-        """`lookup` for aiohttp."""
+        """Look up a host, and return the result in the form that aiohttp expects."""
         return [
             ResolveResult(hostname=host, host=_format_ip(ip), port=port, family=ip_family, proto=proto, flags=NUMERIC)
             for ip_family, _, proto, _, ip in await self.lookup(host, port)
@@ -65,7 +72,7 @@ class DnsResolver(AbstractResolver):
         ]
 
     async def close(self) -> None:
-        """Pending lookups end by themselves."""
+        """Do nothing, because pending lookups end by themselves."""
 
     def _start_lookup(self, endpoint: Endpoint) -> tuple[Future[list[AddrInfoType]], float]:
         with self._lock:
@@ -88,6 +95,7 @@ class DnsResolver(AbstractResolver):
                     self._last_addresses.pop(endpoint, None)
             future.set_exception(error)
             return
+
         with self._lock:
             del self._pending[endpoint]
             self._last_addresses[endpoint] = addresses
@@ -105,5 +113,8 @@ def _is_temporary_error(error: Exception) -> bool:
 
 
 def _format_ip(address: tuple[object, ...]) -> str:
-    """A link-local IPv6 address needs its scope."""
-    return f"{address[0]}%{address[3]}" if len(address) == 4 and address[3] else str(address[0])
+    """Return the IP of a socket address, with the scope that a link-local IPv6 address needs."""
+    match address:
+        case (ip, _, _, scope_id) if scope_id:
+            return f"{ip}%{scope_id}"
+    return str(address[0])

@@ -22,9 +22,9 @@ from p2p.auth.node_key import NodeKey, verify_signature
 DOMAIN = b"ringrift-member-socket/1"
 KEY_BYTES = 32
 TAG_BYTES = 16
-WAITING_MAX = 512  # frames that wait to be sent; a peer that reads so slowly is disconnected
-HELLO_S = 3.0  # for the first frame of the called node
-CLOSE_S = 1.0  # for the peer's close frame
+WAITING_MAX = 512  # a peer is disconnected if this many frames are waiting to be sent to it
+HELLO_S = 3.0  # how long to wait for the first frame of the called node
+CLOSE_S = 1.0  # how long to wait for the peer's close frame
 
 WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
 
@@ -49,7 +49,7 @@ class EphemeralKey:
         self.public = self._private.public_key().public_bytes_raw()
 
     def derive_shared_secret(self, theirs: bytes) -> bytes:
-        """What only the two ends can compute; ValueError for an invalid key."""
+        """Compute the shared secret from the peer's public key. Raises ValueError if that key is invalid."""
         return self._private.exchange(X25519PublicKey.from_public_bytes(theirs))
 
 
@@ -58,21 +58,24 @@ class FrameAuthenticator:
 
     def __init__(self, shared: bytes, transcript: bytes, *, is_caller: bool) -> None:
         derived = blake2b(shared + transcript, digest_size=2 * KEY_BYTES).digest()
-        keys = derived[:KEY_BYTES], derived[KEY_BYTES:]
-        self._out, self._in = keys if is_caller else reversed(keys)
-        self._sent = self._received = 0
+        caller_key = derived[:KEY_BYTES]
+        called_key = derived[KEY_BYTES:]
+        self._send_key = caller_key if is_caller else called_key
+        self._receive_key = called_key if is_caller else caller_key
+        self._sent = 0
+        self._received = 0
 
     def sign_frame(self, content: bytes) -> bytes:
-        """The next frame."""
+        """Return the next frame to send: a tag, followed by the content."""
         self._sent += 1
-        return _compute_mac(self._out, self._sent, content) + content
+        return _compute_mac(self._send_key, self._sent, content) + content
 
     def verify_frame(self, frame: bytes) -> bytes | None:
-        """The content of the next frame; None if the peer has not sent it, or not as the next one."""
+        """Return the content of a received frame, or None if the frame is forged or out of order."""
         self._received += 1
         tag = frame[:TAG_BYTES]
         content = frame[TAG_BYTES:]
-        return content if hmac.compare_digest(tag, _compute_mac(self._in, self._received, content)) else None
+        return content if hmac.compare_digest(tag, _compute_mac(self._receive_key, self._received, content)) else None
 
 
 class MemberSocket:
@@ -108,7 +111,8 @@ class MemberSocket:
             await asyncio.wait(self._tasks)
             await self._socket.close()
         for task in done:
-            if not task.cancelled() and (error := task.exception()) is not None:
+            error = None if task.cancelled() else task.exception()
+            if error is not None:
                 raise error
 
     async def _read_loop(self, received: Callable[[bytes], None]) -> None:
@@ -128,38 +132,45 @@ class MemberSocket:
 
 
 async def server_handshake(socket: WebSocket, parties: HandshakeParties, key: NodeKey, theirs: bytes) -> MemberSocket:
-    """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is invalid."""
-    own = EphemeralKey()
-    shared = own.derive_shared_secret(theirs)
-    transcript = _build_transcript(parties, theirs, own.public)
-    await socket.send_bytes(own.public + key.sign(transcript))
-    return MemberSocket(socket, FrameAuthenticator(shared, transcript, is_caller=False))
+    """Prove to a caller who this node is.
+
+    Raises ValueError if `theirs`, the key in its query, is invalid.
+    """
+    own_key = EphemeralKey()
+    shared_secret = own_key.derive_shared_secret(theirs)
+    transcript = _build_transcript(parties, theirs, own_key.public)
+    await socket.send_bytes(own_key.public + key.sign(transcript))
+    return MemberSocket(socket, FrameAuthenticator(shared_secret, transcript, is_caller=False))
 
 
 async def client_handshake(
     socket: WebSocket, parties: HandshakeParties, own: EphemeralKey, public: bytes
 ) -> MemberSocket:
-    """Wait for the proof that the called node has the private key to `public`; MemberSocketError without it."""
+    """Wait for the called node to prove that it has the private key for `public`.
+
+    Raises MemberSocketError if no valid proof arrives in time.
+    """
     try:
         async with asyncio.timeout(HELLO_S):
             message = await socket.receive()
     except TimeoutError:
         raise MemberSocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
+
     hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
-    theirs = hello[:KEY_BYTES]
-    transcript = _build_transcript(parties, own.public, hello[:KEY_BYTES])
-    if len(theirs) != KEY_BYTES or not verify_signature(public, transcript, hello[KEY_BYTES:]):
+    peer_key = hello[:KEY_BYTES]
+    transcript = _build_transcript(parties, own.public, peer_key)
+    if len(peer_key) != KEY_BYTES or not verify_signature(public, transcript, hello[KEY_BYTES:]):
         raise MemberSocketError(f"{parties.called}: this address now belongs to another node")
     try:
-        return MemberSocket(socket, FrameAuthenticator(own.derive_shared_secret(theirs), transcript, is_caller=True))
+        return MemberSocket(socket, FrameAuthenticator(own.derive_shared_secret(peer_key), transcript, is_caller=True))
     except ValueError:
         raise MemberSocketError(f"{parties.called}: its handshake response contains an invalid key") from None
 
 
 def _build_transcript(parties: HandshakeParties, caller_key: bytes, called_key: bytes) -> bytes:
-    """What the called node signs; every field with its length, so no two handshakes have the same bytes."""
+    """Return the bytes that the called node signs. Each field has its length, so no two handshakes are alike."""
     fields = (DOMAIN, *(text.encode() for text in parties), caller_key, called_key)
-    return b"".join(len(it).to_bytes(2) + it for it in fields)
+    return b"".join(len(field).to_bytes(2) + field for field in fields)
 
 
 def _compute_mac(secret: bytes, number: int, content: bytes) -> bytes:

@@ -20,16 +20,16 @@ from aiohttp import AddrInfoType
 from p2p.transport.dns_resolver import RESOLVER
 from p2p.transport.request_source import is_loopback
 
-SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path, and nearly every VPN, carries
+SAFE_BYTES = 1200  # with headers, this stays below the 1,280 bytes that every IPv6 path and nearly every VPN carries
 # The largest segments that reach an IP address, as found by this task's node (p2p/node/monitoring/path_mtu.py)
 SEGMENT_LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
 UNLIMITED = 0  # a segment size without a limit
-SEGMENT_BYTES_MIN = 536  # of a segment; every path carries these
-SEGMENT_BYTES_MAX = 4000  # of a segment that probes can fill
-HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of IP and TCP
+SEGMENT_BYTES_MIN = 536  # every path carries segments of this size
+SEGMENT_BYTES_MAX = 4000  # the largest segment that a probe can fill
+HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # the size of the IP and TCP headers
 LARGE_FILE = "/dashboard/main.js"
-RESPONSE_BYTES = 3000  # that a probe waits for; the compressed file has more
-FIRST_S = 5.0  # for a probe whose usual time is not known
+RESPONSE_BYTES = 3000  # a probe waits for this much of the response; the compressed file is longer
+FIRST_S = 5.0  # the timeout of a probe whose usual time is not known yet
 LOST_S = 1.0  # timeout of a probe, on top of ten times its usual time
 
 
@@ -39,12 +39,12 @@ class MtuBlackHole:
 
     ip: str
     segment_bytes: int  # the largest segments that get through
-    mtu_bytes: int  # the same as whole packets
+    mtu_bytes: int  # the size of such a segment with its headers
     outward: bool  # large packets to the node are lost
-    inward: bool  # those from it
+    inward: bool  # large packets from the node are lost
 
     def describe(self, here: str, there: str) -> str:
-        """What is wrong, given the names of both ends."""
+        """Describe the problem, given the names of both ends."""
         start, end = (there, here) if self.inward and not self.outward else (here, there)
         is_one_way = self.inward != self.outward
         direction = f"from {start} to {end}" if is_one_way else f"in both directions between {start} and {end}"
@@ -52,7 +52,7 @@ class MtuBlackHole:
 
     @property
     def advice(self) -> str:
-        """What to do."""
+        """How the user can fix the path."""
         return (
             f"set the MTU of the VPN or tunnel to {self.mtu_bytes}; until then, nodes use smaller packets on that path"
         )
@@ -62,7 +62,10 @@ class PathMtuProbe:
     """Probes the path to one node."""
 
     def __init__(self, address: str, addr_info: AddrInfoType, tls: ssl.SSLContext | None) -> None:
-        """`address` is HOST:PORT, `addr_info` what it resolves to; with `tls` the node is probed over https."""
+        """Create a probe.
+
+        `address` is HOST:PORT, and `addr_info` is what it resolves to. With `tls`, the node is probed over https.
+        """
         self.ip = str(addr_info[4][0])
         self._address = address
         self._addr_info = addr_info
@@ -71,42 +74,59 @@ class PathMtuProbe:
 
     @staticmethod
     async def from_address(address: str, tls: ssl.SSLContext | None) -> "PathMtuProbe | None":
-        """The probe for HOST:PORT; None for an address on this machine, and for one that cannot be dialled."""
+        """Return the probe for HOST:PORT.
+
+        Returns None for an address on this machine, and for one that cannot be dialled.
+        """
         host, _, port = address.rpartition(":")
         with suppress(OSError, ValueError):
             async with asyncio.timeout(FIRST_S):
-                found = await RESOLVER.lookup(host.strip("[]"), int(port))
-            addr_info = min(found, key=lambda it: it[0] != socket.AF_INET)  # far more nodes listen at 0.0.0.0 than ::
+                addr_infos = await RESOLVER.lookup(host.strip("[]"), int(port))
+            # Prefer IPv4, because far more nodes listen at 0.0.0.0 than at ::.
+            addr_info = min(addr_infos, key=lambda info: info[0] != socket.AF_INET)
             if int(port) and not is_loopback(str(addr_info[4][0])):
                 return PathMtuProbe(address, addr_info, tls)
         return None
 
     async def drops_large_packets(self) -> bool | None:
-        """Whether the path drops large packets; None if the node does not respond at all."""
+        """Return whether the path drops large packets, or None if the node does not respond at all."""
         for _ in range(2):
             if await self._send_probe(UNLIMITED):
                 return False
-            began = asyncio.get_running_loop().time()
+            started_at = asyncio.get_running_loop().time()
             if not await self._send_probe(SEGMENT_BYTES_MIN):
                 return None
-            self._limit_s = LOST_S + 10 * (asyncio.get_running_loop().time() - began)
+            self._limit_s = LOST_S + 10 * (asyncio.get_running_loop().time() - started_at)
         return True
 
     async def measure_mtu(self) -> MtuBlackHole | None:
-        """Find the directions and the MTU of a path that drops large packets; None if the result does not repeat."""
+        """Find the directions and the MTU of a path that drops large packets.
+
+        Returns None if the result does not repeat.
+        """
         outward = not await self._send_probe(UNLIMITED, inward=False)
         inward = not await self._send_probe(UNLIMITED, outward=False)
-        passing = SEGMENT_BYTES_MIN
-        lost = SEGMENT_BYTES_MAX
-        while lost - passing > 1:
-            middle = (passing + lost) // 2
-            passing, lost = (middle, lost) if await self._send_probe(middle) else (passing, middle)
-        if await self._send_probe(lost) or not await self._send_probe(passing):
+
+        # Bisect for the largest segment that gets through.
+        passing_bytes = SEGMENT_BYTES_MIN
+        lost_bytes = SEGMENT_BYTES_MAX
+        while lost_bytes - passing_bytes > 1:
+            middle = (passing_bytes + lost_bytes) // 2
+            if await self._send_probe(middle):
+                passing_bytes = middle
+            else:
+                lost_bytes = middle
+
+        if await self._send_probe(lost_bytes) or not await self._send_probe(passing_bytes):
             return None  # the node was busy or restarted meanwhile
-        return MtuBlackHole(self.ip, passing, passing + HEADER_BYTES[self._addr_info[0]], outward, inward)
+        family = self._addr_info[0]
+        return MtuBlackHole(self.ip, passing_bytes, passing_bytes + HEADER_BYTES[family], outward, inward)
 
     async def _send_probe(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
-        """Whether a probe gets its whole response; `outward`: with a large request, `inward`: a large response."""
+        """Send a probe, and return whether it gets its whole response.
+
+        `outward` makes the request large, and `inward` makes the response large.
+        """
         padding = "x" * SEGMENT_BYTES_MAX if outward else ""
         headers = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
         name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
@@ -125,7 +145,10 @@ class PathMtuProbe:
 
 
 def create_mss_limited_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
-    """A socket for a result of getaddrinfo whose segments have at most this size, by default the address's limit."""
+    """Create a socket for a result of getaddrinfo, with segments of at most `segment_bytes`.
+
+    The default is the limit that was found for the address, if any.
+    """
     family, kind, protocol, _, address = addr_info
     sock = socket.socket(family, kind, protocol)
     limit = SEGMENT_LIMITS.get().get(str(address[0])) if segment_bytes is None else segment_bytes
@@ -136,7 +159,7 @@ def create_mss_limited_socket(addr_info: AddrInfoType, segment_bytes: int | None
 
 
 async def connect_with_mss(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
-    """A connection whose segments have at most this size, 0 for any; OSError if it cannot be opened."""
+    """Open a connection with segments of at most `segment_bytes`, which may be UNLIMITED. Raises OSError on failure."""
     sock = create_mss_limited_socket(addr_info, segment_bytes)
     try:
         sock.setblocking(False)  # noqa: FBT003 - the library's signature
@@ -148,7 +171,10 @@ async def connect_with_mss(addr_info: AddrInfoType, segment_bytes: int) -> socke
 
 
 async def connect_with_safe_mss(host: str, port: int) -> socket.socket:
-    """A connection with segments of SAFE_BYTES to the first address of a host that takes one; OSError if none does."""
+    """Connect to the first address of a host that accepts, with segments of SAFE_BYTES.
+
+    Raises OSError if none does.
+    """
     *others, last = await RESOLVER.lookup(host, port)
     for addr_info in others:
         with suppress(OSError):

@@ -22,14 +22,14 @@ from p2p.transport.server.connection_acceptor import peek_first_byte
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tls.contexts import RelayedCertVerifier
 
-PARKED_AT = 3  # own relays, and for a guest as many rented ones
-PARKED_EACH = 2  # connections; a new one takes two round trips
-TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older version
-BUSY_S = 5.0  # before a relay that is full or did not respond is tried again
-OLD_S = 60.0  # before one of an older version is tried again
-POLL_S = 2.0  # between two searches for a relay
+PARKED_AT = 3  # a node parks at this many of the owner's relays, and a guest at as many rented ones too
+PARKED_EACH = 2  # connections parked at each relay; opening a new one takes two round trips
+TRIED_MAX = 8  # most relays that are tried, because some may be switched off or of an older version
+BUSY_S = 5.0  # the pause before a relay that is full or did not respond is tried again
+OLD_S = 60.0  # the pause before a relay of an older version is tried again
+POLL_S = 2.0  # the time between two searches for a relay
 REQUEST_S = 5.0
-RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
+RANK_CHECK_S = 15.0  # how often to check that callers would still try the relay of a parked connection
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
 
 Serve = Callable[[socket.socket, str], None]  # takes a connection, and the name of its relay
@@ -48,9 +48,12 @@ class RelayClient:
         pace: relay_server.Throttle | None = None,
         verify_address: signed_calls.VerifyAddress = signed_calls.trust_any_address,
     ) -> None:
-        """`trust` verifies the certificates of nodes that are called through relays; None: plain HTTP.
+        """Create the client, and this node's own relay.
 
-        `pace` limits what this node copies for others; `verify_address` is that of SignedClient.
+        Args:
+            trust: Verifies the certificates of nodes that are called through relays. None means plain HTTP.
+            pace: Limits the rate at which this node copies bytes for others.
+            verify_address: Passed on to SignedClient.
         """
         self.relay = relay_server.RelayServer(pace)
         self.trust = trust
@@ -78,16 +81,21 @@ class RelayClient:
             await calls.__aexit__()
 
     async def dial(self, node: str, lane: Lane = Lane.CONTROL) -> socket.socket:
-        """A TCP connection to a node through the first relay that has one; OSError if none has.
+        """Open a TCP connection to a node, through the first relay at which it has parked one.
 
-        File traffic prefers rented relays, and control traffic the owner's.
+        File traffic prefers rented relays, and control traffic the owner's. Raises OSError if no relay has a
+        connection.
         """
         finders = relay_server.find_relays_for_node, relay_server.find_rented_relays
         relays = [relay for find in finders for relay in self._list_usable_relays(find, node, lane)]
-        good = self._last_good_relay.get((node, lane))
+        last_good_relay = self._last_good_relay.get((node, lane))
         prefers_rented = lane is Lane.FILE
         is_guest = self._source.state.is_guest
-        relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
+        # This node and the preferred kind of relay come first, and within each group the one that worked last.
+        relays.sort(
+            key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != last_good_relay)
+        )
+
         for relay in relays:
             try:
                 if relay == self._node:
@@ -127,7 +135,7 @@ class RelayClient:
         return next((relay for relay in relays if self._parked_by_relay[relay] < PARKED_EACH), None)
 
     async def _park_connection(self, find: FindRelays, relay: str, serve: Serve) -> bool:
-        """Park a connection until another node uses it, and serve it then; False if that fails."""
+        """Park a connection until another node uses it, and serve it then. Returns False if that fails."""
         self._parked_by_relay[relay] += 1
         try:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
@@ -143,7 +151,10 @@ class RelayClient:
             self._parked_by_relay[relay] -= 1
 
     async def _wait_until_claimed(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
-        """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""
+        """Wait until another node uses a parked connection.
+
+        Returns False if the relay closes it or new members outrank it.
+        """
         self.parked += 1
         try:
             while True:
@@ -162,7 +173,10 @@ class RelayClient:
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
     async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
-        """Send a request that a relay accepts with status 101, and take over the connection; CallError otherwise."""
+        """Send a request that a relay accepts with status 101, and take over the connection.
+
+        Raises CallError on failure. The relay is then skipped for a while, unless it merely lacked a parked connection.
+        """
         request = signed_calls.NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
         try:
             async with self._calls[lane].open_response(request) as response:

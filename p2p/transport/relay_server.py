@@ -19,15 +19,15 @@ from p2p.auth.lanes import Lane
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tcp import TcpOption, set_tcp_option
 
-NOT_PARKED = "not_parked"  # error code
+NOT_PARKED = "not_parked"  # the error code for a node that has parked no connection here
 READY = b"\n"  # a node sends it after the 101 response, when it reads the connection itself
-PARKED_MAX = 64  # connections of all nodes
+PARKED_MAX = 64  # most parked connections of all nodes together
 PARKED_PER_NODE_MAX = 4  # a new one replaces the oldest, which the node may have lost
-STREAMS_MAX = 96  # pairs of connections that are in use, in each lane
+STREAMS_MAX = 96  # most pairs of connections in use, per lane
 STREAMS_PER_NODE_MAX = 32  # as many as a node accepts from one address; others use its next relay
-PARK_AGAIN_S = 3.0  # for a node to park a new connection after one was used
-IDLE_S = 120.0  # without a byte in either direction; longer than any long poll
-PART_BYTES = 1 << 16  # copied before others get their turn
+PARK_AGAIN_S = 3.0  # how long a node may take to park a new connection after one was used
+IDLE_S = 120.0  # a stream ends after this long without a byte in either direction; longer than any long poll
+PART_BYTES = 1 << 16  # bytes that are copied before other tasks get their turn
 KEEPALIVE_S = 25  # routers forget silent connections, some after 30 s
 KEEPALIVE_AGAIN_S = 10
 KEEPALIVE_TRIES = 3
@@ -36,17 +36,24 @@ Throttle = Callable[[int], Awaitable[None]]
 
 
 def find_relays_for_node(node: str, state: ClusterState) -> list[str]:
-    """The members that may relay calls to a node, in the order in which it parks there and others try them.
+    """Return the members that may relay calls to a node, in the order in which it parks there and others try them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
     Guests are left out.
     """
-    dialled = (it.node for it in state.members.values() if it.addresses and it.node != node and not it.is_guest)
-    return _sort_relays_by_hash(node, dialled)
+    dialable = (
+        member.node
+        for member in state.members.values()
+        if member.addresses and member.node != node and not member.is_guest
+    )
+    return _sort_relays_by_hash(node, dialable)
 
 
 def find_rented_relays(node: str, state: ClusterState) -> list[str]:
-    """The rented machines that may relay calls to a guest, so that its files bypass the owner; none for own nodes."""
+    """Return the rented machines that may relay calls to a guest, so that its files bypass the owner.
+
+    The list is empty if the node is not a guest.
+    """
     if not state.is_known_guest(node):
         return []
     rented = (member for member in state.members.values() if member.is_rented)
@@ -58,7 +65,7 @@ def _sort_relays_by_hash(node: str, relays: Iterable[str]) -> list[str]:
 
 
 def detach_socket(transport: asyncio.BaseTransport) -> socket.socket:
-    """Take the TCP connection of a transport, which ends. Nothing that was received or waits to be sent may be left."""
+    """Close a transport, and return its TCP connection still open. The transport's buffers must be empty."""
     connection = socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno()))
     connection.setblocking(False)  # noqa: FBT003 - a method of the library
     assert isinstance(transport, asyncio.Transport)
@@ -83,7 +90,7 @@ class _RelayedNode:
     waiting: Counter[Lane] = field(default_factory=Counter)  # callers that wait for a parked connection
 
     def list_claimable_sockets(self, lane: Lane) -> list[socket.socket]:
-        """The parked connections that a caller may take; control traffic goes first."""
+        """Return the parked connections that a caller may take. Control traffic goes first."""
         if lane is Lane.FILE and self.waiting[Lane.CONTROL]:
             return []
         return [connection for connection, is_ready in self.parked.items() if is_ready]
@@ -93,14 +100,18 @@ class RelayServer:
     """The connections that other nodes have parked here, and those that are in use."""
 
     def __init__(self, pace: Throttle | None = None) -> None:
-        """`pace` is called with the file lane's copied bytes, and returns when more may follow; None: at once."""
+        """Create a relay.
+
+        If `pace` is given, it is called with the number of bytes copied in the file lane, and returns when more may
+        follow.
+        """
         self._pace = pace
-        self._nodes: dict[str, _RelayedNode] = {}  # all that have ever parked here
+        self._nodes: dict[str, _RelayedNode] = {}  # all nodes that have ever parked here
         self._streams: asyncio.TaskGroup | None = None
-        self.bytes = 0  # copied since the start
+        self.bytes = 0  # bytes copied since the start
 
     async def run(self) -> None:
-        """Copy between connections until cancelled; then close all of them."""
+        """Copy between connections until cancelled. Then close all of them."""
         try:
             async with asyncio.TaskGroup() as self._streams:
                 await asyncio.Event().wait()
@@ -111,8 +122,8 @@ class RelayServer:
                     self._close_parked(node, connection)
 
     def require_parking_capacity(self) -> None:
-        """BusyError if no more connections can be parked."""
-        if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
+        """Raise BusyError if no more connections can be parked."""
+        if self._streams is None or sum(len(node.parked) for node in self._nodes.values()) >= PARKED_MAX:
             raise BusyError("this relay cannot hold any more standby connections")
 
     def park_connection(self, name: str, connection: socket.socket) -> None:
@@ -132,18 +143,23 @@ class RelayServer:
                     self._close_parked(node, connection)
 
     async def claim_connection(self, name: str, lane: Lane = Lane.FILE) -> socket.socket:
-        """Take a connection that a node has parked; RequestError if there is none, BusyError if too many are in use."""
+        """Take a connection that a node has parked.
+
+        Raises RequestError if there is none, BusyError if too many are in use.
+        """
         node = self._nodes.get(name)
         if node is None or self._streams is None:
             raise _not_parked_error(name)
         total = sum(other.streams[lane] for other in self._nodes.values())
         if node.streams[lane] >= STREAMS_PER_NODE_MAX or total >= STREAMS_MAX:
             raise BusyError("too many relayed connections on this node")
+
+        # A node whose connection was just used gets a moment to park another.
         loop = asyncio.get_running_loop()
         node.waiting[lane] += 1
         try:
             async with asyncio.timeout_at(node.used_s + PARK_AGAIN_S):
-                while not (ready := node.list_claimable_sockets(lane)):
+                while not node.list_claimable_sockets(lane):
                     node.ready.clear()
                     await node.ready.wait()
         except TimeoutError:
@@ -151,7 +167,8 @@ class RelayServer:
         finally:
             node.waiting[lane] -= 1
             node.ready.set()
-        connection = ready[-1]
+
+        connection = node.list_claimable_sockets(lane)[-1]
         del node.parked[connection]
         loop.remove_reader(connection)
         node.used_s = loop.time()
@@ -175,7 +192,7 @@ class RelayServer:
             self._streams.create_task(self._copy_both_ways(parked, caller, lane)).add_done_callback(end)
 
     def _on_parked_readable(self, node: _RelayedNode, connection: socket.socket) -> None:
-        """Called when a parked connection has sent something: that it is ready, or its end."""
+        """Mark a parked connection as ready if it has sent READY, and close it on anything else."""
         try:
             content = connection.recv(len(READY) + 1)
         except OSError:

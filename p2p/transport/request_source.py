@@ -17,7 +17,7 @@ FORWARDING = frozenset({
     "cf-ray", "client-ip",
 })  # fmt: skip
 FORWARDING_PREFIX = "x-forwarded-"
-CACHED = 1024  # addresses: every request needs those of its connection
+CACHED = 1024  # cached addresses; every request looks up those of its connection
 IPV6_SITE_BITS = 64  # one client usually has all addresses of a /64 network
 
 
@@ -33,54 +33,56 @@ class ConnectionLocality(StrEnum):
 class ConnectionEndpoints:
     """Both ends of a connection."""
 
-    address: str  # of the client; "socket" for the Unix socket
+    address: str  # the client's address; "socket" for the Unix socket
     kind: ConnectionLocality
-    own_address: str  # of this machine, on this connection; "" for the Unix socket
+    own_address: str  # this machine's address on the connection; "" for the Unix socket
     own_port: int
     proxied: bool = False  # a proxy has passed the request on, or may have
 
     def as_proxied(self) -> "ConnectionEndpoints":
-        """The same connection, once it is known that a proxy may have opened it."""
+        """Return a copy that is marked as possibly opened by a proxy, and therefore not local."""
         return replace(self, kind=ConnectionLocality.OUTSIDE, proxied=True)
 
 
 def classify_connection(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> ConnectionEndpoints:
-    """The peer of a request, from its connection and the names of its headers."""
+    """Return the peer of a request, from its connection and the names of its headers."""
     forwarded = any(_is_forwarding_header(name.lower()) for name in header_names)
     connection = None if transport is None else transport.get_extra_info("socket")
     if transport is None or connection is None:
-        return ConnectionEndpoints("nobody", ConnectionLocality.OUTSIDE, "", 0)
+        return ConnectionEndpoints("nobody", ConnectionLocality.OUTSIDE, own_address="", own_port=0)
     if connection.family == socket.AF_UNIX:
-        peer = ConnectionEndpoints("socket", ConnectionLocality.SOCKET, "", 0)
+        peer = ConnectionEndpoints("socket", ConnectionLocality.SOCKET, own_address="", own_port=0)
     else:
         address = get_ip_address(transport, "peername")
-        own = transport.get_extra_info("sockname")
+        own_port = transport.get_extra_info("sockname")[1]
         kind = ConnectionLocality.LOOPBACK if is_loopback(address) else ConnectionLocality.OUTSIDE
-        peer = ConnectionEndpoints(address, kind, get_ip_address(transport, "sockname"), own[1])
+        peer = ConnectionEndpoints(address, kind, get_ip_address(transport, "sockname"), own_port)
     return peer.as_proxied() if forwarded else peer
 
 
 def get_ip_address(transport: asyncio.BaseTransport, end: str) -> str:
-    """The IP address of one end (`peername` or `sockname`), without port and zone."""
-    found = transport.get_extra_info(end)
-    return normalize_address(str(found[0])) if isinstance(found, tuple) and found else "nobody"
+    """Return the IP address of one end (`peername` or `sockname`), without port and zone."""
+    socket_address = transport.get_extra_info(end)
+    return (
+        normalize_address(str(socket_address[0])) if isinstance(socket_address, tuple) and socket_address else "nobody"
+    )
 
 
 @lru_cache(CACHED)
 def normalize_address(address: str) -> str:
-    """An IPv4-mapped IPv6 address as an IPv4 address; any other address without its zone."""
-    plain = address.partition("%")[0]
+    """Remove an address's zone, and convert an IPv4-mapped IPv6 address to IPv4."""
+    without_zone = address.partition("%")[0]
     try:
-        found = ipaddress.ip_address(plain)
+        ip = ipaddress.ip_address(without_zone)
     except ValueError:
-        return plain
-    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
-    return str(mapped or found)
+        return without_zone
+    mapped = ip.ipv4_mapped if isinstance(ip, ipaddress.IPv6Address) else None
+    return str(mapped or ip)
 
 
 @lru_cache(CACHED)
 def is_ip_address(name: str) -> bool:
-    """Whether a host name is an IP address."""
+    """Return whether a host name is an IP address."""
     try:
         ipaddress.ip_address(name)
     except ValueError:
@@ -90,7 +92,7 @@ def is_ip_address(name: str) -> bool:
 
 @lru_cache(CACHED)
 def is_loopback(address: str) -> bool:
-    """Whether an address is a loopback address."""
+    """Return whether an address is a loopback address."""
     try:
         return ipaddress.ip_address(address).is_loopback
     except ValueError:
@@ -98,14 +100,14 @@ def is_loopback(address: str) -> bool:
 
 
 def rate_limit_key(address: str) -> str:
-    """What limits count as one client: an IPv4 address, or the first 64 bits of an IPv6 address."""
+    """Return the key by which limits identify a client: its IPv4 address, or its IPv6 /64 network."""
     try:
-        found = ipaddress.ip_address(normalize_address(address))
+        ip = ipaddress.ip_address(normalize_address(address))
     except ValueError:
         return address
-    if isinstance(found, ipaddress.IPv4Address) or found.is_loopback:
-        return str(found)
-    return str(ipaddress.ip_network((found, IPV6_SITE_BITS), strict=False))
+    if isinstance(ip, ipaddress.IPv4Address) or ip.is_loopback:
+        return str(ip)
+    return str(ipaddress.ip_network((ip, IPV6_SITE_BITS), strict=False))
 
 
 def _is_forwarding_header(name: str) -> bool:

@@ -24,8 +24,8 @@ from ringrift_core.storage import read_bounded, write_atomic
 
 RECORD = "node.json"
 RECORD_BYTES_MAX = 16 << 10
-PATH_BYTES_MAX = 100  # of a socket; Linux takes 107, others 103
-NAME_CHARS = 20  # of the digest of the data folder
+PATH_BYTES_MAX = 100  # the longest socket path; Linux takes 107 bytes, other systems 103
+NAME_CHARS = 20  # a socket's name has this many digits of the data folder's digest
 
 
 class SocketLocationRecord(BaseModel):
@@ -40,7 +40,10 @@ class SocketLocationRecord(BaseModel):
 
 
 def make_socket_path(data_dir: Path) -> Path:
-    """The path for the socket of a data folder, in a private folder; StorageError if no such folder can be used."""
+    """Return the path for the socket of a data folder, in a private folder.
+
+    Raises StorageError if no such folder can be used.
+    """
     name = socket_file_name(data_dir)
     refusals = []
     for folder in candidate_socket_folders():
@@ -57,12 +60,15 @@ def make_socket_path(data_dir: Path) -> Path:
 
 
 def socket_file_name(data_dir: Path) -> str:
-    """The file name of the socket for a data folder; it does not depend on the folder that the socket is in."""
+    """Return the file name of the socket for a data folder.
+
+    It does not depend on the folder that the socket is in.
+    """
     return hashlib.sha256(os.fsencode(data_dir.absolute().resolve())).hexdigest()[:NAME_CHARS] + ".sock"
 
 
 def candidate_socket_folders() -> Iterator[Path]:
-    """Folders that may hold the socket, the best first."""
+    """Yield the folders that may hold the socket, the best first."""
     runtime = runtime_dir()
     if runtime is not None and runtime.is_absolute() and runtime.is_dir():
         yield runtime / "ringrift"
@@ -74,18 +80,21 @@ def candidate_socket_folders() -> Iterator[Path]:
 
 
 def ensure_private_folder(folder: Path) -> None:
-    """Create a folder that only this user may enter; StorageError if that fails or others own it or may enter it."""
+    """Create a folder that only this user may enter.
+
+    Raises StorageError if that fails or others own it or may enter it.
+    """
     try:
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
         if not folder.is_symlink():
             remove_group_access(folder, folder)
-        found = folder.lstat()
+        status = folder.lstat()
     except OSError as error:
         raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid():
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid():
         raise StorageError(f"{folder} is not a folder owned by this user; remove it")
-    if stat.S_IMODE(found.st_mode) & 0o077:
+    if stat.S_IMODE(status.st_mode) & 0o077:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
@@ -96,16 +105,17 @@ def write_socket_record(data_dir: Path, socket: Path) -> None:
 
 
 def remove_socket_record(data_dir: Path, socket: Path) -> None:
-    """Delete the record and the socket; errors are ignored, since leftover files do no harm."""
+    """Delete the record and the socket. Errors are ignored, since leftover files do no harm."""
     for path in (data_dir / RECORD, socket):
         with suppress(OSError):
             path.unlink(missing_ok=True)
 
 
 def read_socket_record(data_dir: Path) -> SocketLocationRecord | None:
-    """Read where the node of a data folder listens, or listened before it was killed; None without a valid record.
+    """Read where the node of a data folder listens, or listened before it was killed.
 
-    In a copied data folder, the record is about the node of the original folder, so it does not count.
+    Returns None without a valid record. In a copied data folder, the record is about the node of the original folder,
+    so it does not count.
     """
     try:
         record = SocketLocationRecord.model_validate_json(read_bounded(data_dir / RECORD, RECORD_BYTES_MAX))
@@ -115,7 +125,7 @@ def read_socket_record(data_dir: Path) -> SocketLocationRecord | None:
 
 
 def find_running_pid(data_dir: Path) -> int | None:
-    """The process id in the record of a data folder; None if no such process runs on this machine."""
+    """Return the process id in the record of a data folder, or None if no such process runs on this machine."""
     record = read_socket_record(data_dir)
     if record is None or record.host != platform.node() or record.pid < 1 or not psutil.pid_exists(record.pid):
         return None

@@ -72,7 +72,7 @@ class RelayedSocket(LastSendTimeSocket):
     relay = ""
 
     def getpeername(self) -> tuple[str, int]:
-        """The relay, where asyncio and aiohttp expect the address of the client."""
+        """Return the relay's name, where asyncio and aiohttp expect the address of the client."""
         return f"relay {self.relay}", 0
 
 
@@ -88,7 +88,7 @@ def set_tcp_option(connection: socket.socket, option: TcpOption, value: int) -> 
 
 
 def read_round_trip_s(transport: asyncio.BaseTransport) -> float | None:
-    """The round-trip time of a connection; None if the system does not report one."""
+    """Return the round-trip time of a connection, or None if the system does not report one."""
     connection = transport.get_extra_info("socket")
     if connection is None or sys.platform not in TCP_INFO_FIELDS:
         return None

@@ -39,19 +39,19 @@ from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tcp import LastSendTimeSocket, RelayedSocket, TcpOption, set_tcp_option
 from p2p.transport.tls import https_required
 
-RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse
-LARGE_BODY_BUFFER_BYTES = 1 << 18  # the same for a large body that is not chunked
-FIELD_BYTES_MAX = 4096  # of a header line; a signed envelope has at most 1,024
+RECEIVED_BYTES_MAX = 4096  # bytes read from a connection at once; as one-byte HTTP chunks they take some 5 ms to parse
+LARGE_BODY_BUFFER_BYTES = 1 << 18  # bytes read at once of a large body that is not chunked
+FIELD_BYTES_MAX = 4096  # size limit of a header line; a signed envelope has at most 1,024 bytes
 HEADERS_MAX = 64
-LINGERING_S = 2.0  # for a client that still sends when its response is ready
+LINGERING_S = 2.0  # how long a client may keep sending after its response is ready
 KEEPALIVE_FACTOR = 2  # aiohttp's idle timeout, as a multiple of ours; ours must come first, as only it is logged
 TLS_CLOSE_S = 86_400.0  # asyncio's limit for closing TLS; long, since a slow client may still be reading
-UNSENT_BYTES = 1 << 17  # that the kernel buffers; with more, a slow client would look idle
-ACCEPT_PAUSE_S = 0.5  # after an error, such as no free file handles
+UNSENT_BYTES = 1 << 17  # most unsent bytes that the kernel buffers; with more, a slow client would look idle
+ACCEPT_PAUSE_S = 0.5  # the pause after an error, such as running out of file handles
 OPEN_FILES = 8192  # enough for the leader of a few thousand nodes
-REVOCATION_CHECK_S = 1.0  # between two checks whether credentials of open connections were revoked
+REVOCATION_CHECK_S = 1.0  # how often to check whether the credentials of open connections were revoked
 TLS_FIRST_BYTE = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
-VOTER_FIRST_BYTE = b"\0"  # of the length of a voter's first message (p2p/consensus/process/secure_channel.py)
+VOTER_FIRST_BYTE = b"\0"  # a voter's first message begins with its length (p2p/consensus/process/secure_channel.py)
 NO_TARGET = "*"  # logged in place of the method and the path, which a refused connection lacks
 
 logger = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ RequestHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 def create_limited_runner(app: web.Application, limits: ConnectionLimits, refusals: RefusalLog) -> web.AppRunner:
-    """An aiohttp runner with aiohttp's own limits set; it reports malformed requests to the refusal log."""
+    """Return an aiohttp runner with aiohttp's own limits set. It reports malformed requests to the refusal log."""
     return web.AppRunner(
         app,
         access_log=None,
@@ -90,9 +90,13 @@ class ConnectionAcceptor:
         refusals: RefusalLog,
         tls: ssl.SSLContext | None = None,
         take_voter: ConnectionHandler | None = None,
-        members: Callable[[], int] = int,
+        members: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`take_voter` gets the connections of voters; None: they are closed. `members` gives the cluster's size."""
+        """Create an acceptor.
+
+        `take_voter` gets the connections of voters, which are closed if it is None. `members` returns the cluster's
+        size.
+        """
         self._runner = runner
         self._listener = listener
         self._limits = limits
@@ -143,12 +147,12 @@ class ConnectionAcceptor:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                connection, end = await loop.sock_accept(self._listener)
+                connection, peer_address = await loop.sock_accept(self._listener)
             except OSError as error:
                 logger.warning("cannot accept a connection: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_PAUSE_S)
                 continue
-            self._admit_connection(server, LastSendTimeSocket(fileno=connection.detach()), str(end[0]))
+            self._admit_connection(server, LastSendTimeSocket(fileno=connection.detach()), str(peer_address[0]))
 
     def take_relayed(self, connection: socket.socket, relay: str) -> None:
         """Serve a connection that another node has made through a relay, as if it had come to the port."""
@@ -164,42 +168,48 @@ class ConnectionAcceptor:
         slot = ConnectionSlot(rate_limit_key(address))
         has_slot, evicted = self._slots.acquire(slot)
         self._evict_slot(evicted)
-        if has_slot:
-            connection.setblocking(False)  # noqa: FBT003 - a method of the library
-            set_tcp_option(connection, TcpOption.NOTSENT_LOWAT, UNSENT_BYTES)
-            watched = TimeoutProtocol(server(), self._limits, self._refusals)
-            watched.slot = slot
-            watched.on_end, watched.on_idle = partial(self._slots.release, slot), partial(self._slots.mark_idle, slot)
-            watched.on_member = lambda node, lane: self._evict_slot(self._slots.move_to_member_slots(node, slot, lane))
-            starting = self._spawn_task(self._start_connection(watched, connection, address))
-            starting.add_done_callback(lambda _: _close_if_unstarted(watched, connection))  # also if it never began
-            slot.abort = starting.cancel
-        else:
+        if not has_slot:
             connection.close()
             self._log_refusal("too_many_connections", 503, address)
+            return
+
+        connection.setblocking(False)  # noqa: FBT003 - a method of the library
+        set_tcp_option(connection, TcpOption.NOTSENT_LOWAT, UNSENT_BYTES)
+        protocol = TimeoutProtocol(server(), self._limits, self._refusals)
+        protocol.slot = slot
+        protocol.on_end = partial(self._slots.release, slot)
+        protocol.on_idle = partial(self._slots.mark_idle, slot)
+        protocol.on_member = lambda node, lane: self._evict_slot(self._slots.move_to_member_slots(node, slot, lane))
+
+        start_task = self._spawn_task(self._start_connection(protocol, connection, address))
+        # A callback runs even if the task is cancelled before it begins.
+        start_task.add_done_callback(lambda _: _close_if_unstarted(protocol, connection))
+        slot.abort = start_task.cancel
 
     def _evict_slot(self, evicted: ConnectionSlot | None) -> None:
         if evicted is not None:
             evicted.abort()
             self._log_refusal("too_many_connections", 503, evicted.site)
 
-    async def _start_connection(self, watched: "TimeoutProtocol", connection: LastSendTimeSocket, address: str) -> None:
-        watched.sent_s = lambda: connection.sent_s
+    async def _start_connection(
+        self, protocol: "TimeoutProtocol", connection: LastSendTimeSocket, address: str
+    ) -> None:
+        protocol.sent_s = lambda: connection.sent_s
         try:
             async with asyncio.timeout(self._limits.headers_s if self._tls is None else self._limits.handshake_s):
-                first = await peek_first_byte(connection)
-            if first == VOTER_FIRST_BYTE:
+                first_byte = await peek_first_byte(connection)
+            if first_byte == VOTER_FIRST_BYTE:
                 self._hand_off_to_raft(connection)
             else:
-                tls = self._tls if first in {TLS_FIRST_BYTE, b""} else None  # plain HTTP is refused with advice
+                tls = self._tls if first_byte in {TLS_FIRST_BYTE, b""} else None  # plain HTTP is refused with advice
                 await asyncio.get_running_loop().connect_accepted_socket(
-                    lambda: watched,
+                    lambda: protocol,
                     connection,
                     ssl=tls,
                     ssl_handshake_timeout=self._limits.handshake_s if tls else None,
                     ssl_shutdown_timeout=TLS_CLOSE_S if tls else None,
                 )
-        except OSError:  # ssl.SSLError and TimeoutError are
+        except OSError:  # includes ssl.SSLError and TimeoutError
             if self._tls is not None:
                 self._log_refusal("no_handshake", 400, address)
 
@@ -220,14 +230,14 @@ class ConnectionAcceptor:
         self._refusals.record(Refusal(code, status, code), NO_TARGET, NO_TARGET, address)
 
 
-def _close_if_unstarted(watched: "TimeoutProtocol", connection: socket.socket) -> None:
-    if not watched.started:
+def _close_if_unstarted(protocol: "TimeoutProtocol", connection: socket.socket) -> None:
+    if not protocol.started:
         connection.close()
-        watched.on_end()
+        protocol.on_end()
 
 
 async def peek_first_byte(connection: socket.socket) -> bytes:
-    """The first byte received, left in the socket; b"" if the client has closed the connection."""
+    """Wait for the first byte and return it, but leave it in the socket. Returns b"" if the client has closed."""
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     loop.add_reader(connection, readable.set)
@@ -300,7 +310,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
         self._inner.resume_writing()
 
     def on_request_start(self) -> None:
-        """All headers of a request have arrived: cancel their timeout. The body has its own, in json_io.py."""
+        """Cancel the timeout for a request's headers, which have all arrived. json_io.py limits the body's time."""
         self.slot.busy = True
         self._cancel_timeout("slow_headers")
 
@@ -310,15 +320,16 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
             self._buffer = memoryview(bytearray(size_bytes))
 
     def on_request_end(self) -> None:
-        """Start the timeout for the headers of the next request; the client may still be reading this response."""
-        self._has_partial_request = self.slot.busy = False
+        """Start the timeout for the headers of the next request. The client may still be reading this response."""
+        self._has_partial_request = False
+        self.slot.busy = False
         self.set_read_buffer_size(RECEIVED_BYTES_MAX)
         self.on_idle()
         if self._transport is not None and "slow_headers" not in self._timers:
             self._start_timeout("slow_headers", self._limits.headers_s)
 
     def _start_timeout(self, code: str, limit_s: float) -> None:
-        """Start a timeout, after which the connection ends; `code` is that of the refusal."""
+        """Start a timeout, after which the connection ends. `code` is that of the refusal."""
         loop = asyncio.get_running_loop()
         self._timers[code] = loop.call_later(limit_s, self._on_timeout, code, limit_s)
 
@@ -352,9 +363,12 @@ def record_connection_auth(
     member: str | None = None,
     lane: Lane = Lane.CONTROL,
 ) -> None:
-    """Record who has sent the latest request of a connection: a cluster user or an outsider, and for how long.
+    """Record who has sent the latest request on a connection.
 
-    `member` is the node that has signed it, if any.
+    Args:
+        known: Whether the caller has more than view-only access.
+        is_valid: Checks whether the caller's credential is still valid.
+        member: The node that has signed the request, if any.
     """
     connection = None if transport is None else transport.get_protocol()
     if isinstance(connection, TimeoutProtocol):
@@ -372,11 +386,11 @@ def enlarge_read_buffer(transport: asyncio.BaseTransport | None) -> None:
 
 
 def raise_open_file_limit() -> None:
-    """Raise this process's limit of open files to OPEN_FILES, as far as the system allows; it is often 1,024."""
+    """Raise this process's limit of open files to OPEN_FILES, as far as the system allows. It is often 1,024."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    new_limit = OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES)
+    if soft != resource.RLIM_INFINITY and soft < new_limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard))
 
 
 class BadRequestLogFilter(logging.Filter):
@@ -387,7 +401,7 @@ class BadRequestLogFilter(logging.Filter):
         self._refusals = refusals
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether a record is logged as it is."""
+        """Return whether a record is logged as it is."""
         error = record.exc_info[1] if record.exc_info else None
         if isinstance(error, web.RequestPayloadError):
             return False  # a broken body of a request that already has its response
@@ -399,9 +413,10 @@ class BadRequestLogFilter(logging.Filter):
 
 
 def _create_aiohttp_logger(refusals: RefusalLog) -> logging.Logger:
-    """A logger for one server. It is not registered, since its filter belongs to that server.
+    """Return a logger for one server.
 
-    Its level is DEBUG, since aiohttp logs some errors of clients at that level.
+    It is not registered, since its filter belongs to that server. Its level is DEBUG, since aiohttp logs some errors of
+    clients at that level.
     """
     log = logging.Logger(f"{__name__}.protocol", logging.DEBUG)  # noqa: LOG001 - see the docstring
     log.parent = logger

@@ -23,9 +23,9 @@ class ConnectionLimits:
 
     total: int = 256  # shared slots
     per_site: int = 32  # shared slots of an IPv4 address, or of 64 bits of an IPv6 address
-    per_member: int = 16  # in each lane; a member opens up to 6 to each address of a node
-    headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request have arrived
-    handshake_s: float = 10.0  # of TLS
+    per_member: int = 16  # reserved slots per member and lane; a member opens up to 6 connections to each address
+    headers_s: float = 20.0  # time limit for a request's headers, counted from the start or from the last byte sent
+    handshake_s: float = 10.0  # time limit for the TLS handshake
     reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
 
 
@@ -34,19 +34,19 @@ class ConnectionSlot:
     """The slot of one connection."""
 
     site: str  # see `rate_limit_key`
-    abort: Callable[[], object] = always_valid  # closes the connection at once
+    abort: Callable[[], object] = lambda: None  # closes the connection at once
     busy: bool = False  # a request is being handled
     known: bool = False  # the latest request came from a caller with more than view-only access
     is_valid: Callable[[], bool] = always_valid  # whether the credential of the latest request is still valid
     was_invalid: bool = False  # it was not valid at the latest check
-    member: tuple[str, Lane] | None = None  # whose slot it is; None: a shared one
+    member: tuple[str, Lane] | None = None  # the member and lane that own the slot; None if it is shared
 
 
 class ConnectionSlots:
     """The slots of all open connections of a port."""
 
-    def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = int) -> None:
-        """`members` returns the size of the cluster."""
+    def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = lambda: 0) -> None:
+        """Create empty slots. `members` returns the size of the cluster."""
         self._limits = limits
         self._members = members
         # by member, None for the shared slots; the connection whose latest request is the oldest comes first
@@ -57,14 +57,15 @@ class ConnectionSlots:
         return sum(map(len, self._slots.values()))
 
     def acquire(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
-        """Whether a new connection gets a shared slot, and the connection that has to be closed for it, if any.
+        """Try to give a new connection a shared slot.
 
-        There is one more for each member, because all of them connect to a new leader at the same time.
+        Returns whether it got one, and the connection that must be closed for it, if any. The limits grow by one for
+        each member, because all members connect to a new leader at the same time.
         """
         shared = self._slots[None]
         spare = self._members()
         if self._sites[slot.site] >= self._limits.per_site + spare:
-            evicted = _choose_slot_to_evict(it for it in shared if it.site == slot.site)
+            evicted = _choose_slot_to_evict(other for other in shared if other.site == slot.site)
         elif len(shared) >= self._limits.total + spare:
             evicted = _choose_slot_to_evict(shared)
         else:
@@ -78,9 +79,9 @@ class ConnectionSlots:
     def move_to_member_slots(
         self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL
     ) -> ConnectionSlot | None:
-        """Move a connection to the slots of the member that uses it; returns a connection to close for it, if any.
+        """Move a connection to the slots of the member that uses it.
 
-        It stays in its shared slot if all slots of the member are busy.
+        Returns a connection to close for it, if any. It stays in its shared slot if all slots of the member are busy.
         """
         if slot not in self._slots[None]:
             return None
@@ -95,7 +96,7 @@ class ConnectionSlots:
         return evicted
 
     def release(self, slot: ConnectionSlot) -> None:
-        """Free the slot of a connection that has ended; idempotent."""
+        """Free the slot of a connection that has ended, if it still has one."""
         slots = self._slots.get(slot.member, {})
         if slot not in slots:
             return
@@ -112,20 +113,20 @@ class ConnectionSlots:
         slots = self._slots.get(slot.member, {})
         if slot in slots:
             del slots[slot]
-            slots[slot] = None
+            slots[slot] = None  # moves it to the end, so that it is evicted last
 
     def find_revoked(self) -> list[ConnectionSlot]:
-        """The connections to close because their credential was revoked before the previous call.
+        """Return the connections whose credential was invalid both now and at the previous call.
 
-        In between a client still gets its response, such as a node that learns in this way that it was removed.
+        The delay lets a client still get its response. A node may learn in this way that it was removed.
         """
-        found = []
+        revoked_slots = []
         for slot in chain.from_iterable(self._slots.values()):
             is_valid = slot.is_valid()
             if slot.was_invalid and not is_valid:
-                found.append(slot)
+                revoked_slots.append(slot)
             slot.was_invalid = not is_valid
-        return found
+        return revoked_slots
 
     def _add_slot(self, slot: ConnectionSlot) -> None:
         self._slots[slot.member][slot] = None
@@ -134,6 +135,6 @@ class ConnectionSlots:
 
 
 def _choose_slot_to_evict(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
-    """The least valuable connection; None if all are being used by authenticated callers."""
-    found = min(slots, key=lambda it: (it.known, it.busy), default=None)
-    return None if found is None or (found.known and found.busy) else found
+    """Return the least valuable connection, or None if all are being used by authenticated callers."""
+    candidate = min(slots, key=lambda slot: (slot.known, slot.busy), default=None)
+    return None if candidate is None or (candidate.known and candidate.busy) else candidate

@@ -36,9 +36,12 @@ class HostHeader(NamedTuple):
 
 
 def parse_host_header(headers: Sequence[str], scheme: str) -> HostHeader | None:
-    """Parse the `Host` header; None if it is missing, repeated or invalid."""
-    found = HOST.fullmatch(headers[0]) if len(headers) == 1 else None
-    return None if found is None else _normalize_host(found[1], found[2], scheme)
+    """Parse the `Host` header. Returns None if it is missing, repeated or invalid."""
+    match = HOST.fullmatch(headers[0]) if len(headers) == 1 else None
+    if match is None:
+        return None
+    name, port = match.groups()
+    return _normalize_host(name, port, scheme)
 
 
 def classify_page_origin(
@@ -50,31 +53,34 @@ def classify_page_origin(
     *,
     proxied: bool = False,
 ) -> PageOriginKind:
-    """What kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers.
+    """Return what kind of page has sent a request to `host`, by its `Origin` and `Sec-Fetch-Site` headers.
 
     Pages at `public_url` are this node's too. A proxy may change scheme and host, so behind one the browser's claim
     that a request has the same origin is enough; browsers send it only over https and to localhost.
     """
     if proxied and list(fetch_sites) == ["same-origin"]:
         return PageOriginKind.OWN
-    own = {(scheme, host), parse_public_origin(public_url) or (scheme, host)}
-    if any(_parse_origin(origin) not in own for origin in origins) or not OWN_SITES.issuperset(fetch_sites):
+    own_origins = {(scheme, host), parse_public_origin(public_url) or (scheme, host)}
+    if any(_parse_origin(origin) not in own_origins for origin in origins) or not OWN_SITES.issuperset(fetch_sites):
         return PageOriginKind.FOREIGN
     return PageOriginKind.OWN if origins or fetch_sites else PageOriginKind.NONE
 
 
 def parse_public_origin(public_url: str | None) -> tuple[str, HostHeader] | None:
-    """The scheme and host of `node.public_url`; None if it is not set."""
+    """Return the scheme and host of `node.public_url`, or None if it is not set."""
     return None if public_url is None else _parse_origin("/".join(public_url.split("/")[:3]))
 
 
 def _parse_origin(text: str) -> tuple[str, HostHeader] | None:
-    found = ORIGIN.fullmatch(text)
-    return None if found is None else (found[1], _normalize_host(found[2], found[3], found[1]))
+    match = ORIGIN.fullmatch(text)
+    if match is None:
+        return None
+    scheme, name, port = match.groups()
+    return scheme, _normalize_host(name, port, scheme)
 
 
 def _normalize_host(name: str, port: str | None, scheme: str) -> HostHeader:
-    plain = name.lower()
-    if plain.startswith("["):
-        plain = normalize_address(plain[1:-1])
-    return HostHeader(plain, PORTS[scheme] if port is None else int(port))
+    host = name.lower()
+    if host.startswith("["):
+        host = normalize_address(host[1:-1])
+    return HostHeader(host, PORTS[scheme] if port is None else int(port))

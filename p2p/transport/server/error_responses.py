@@ -35,7 +35,7 @@ class RequestError(RingriftError):
     """The request is invalid or conflicts with the current state; `status` is the HTTP status of the response."""
 
     def __init__(self, message: str, status: int = 400, details: Details = (), *, code: str = "") -> None:
-        """`code` names the error for programs; if it is empty, the response has the code of the status in CODES."""
+        """Create the error. `code` names it for programs, and defaults to the status's entry in CODES."""
         super().__init__(message)
         self.status = status
         self.details = details
@@ -43,15 +43,15 @@ class RequestError(RingriftError):
 
 
 def error_response(status: int, message: str, details: Details = (), code: str = "") -> web.Response:
-    """An error response."""
-    plain = dict(details) if isinstance(details, Mapping) else list(details)
-    error = {"code": code or CODES.get(status, "error"), "message": message, "details": plain}
+    """Return an error response."""
+    json_details = dict(details) if isinstance(details, Mapping) else list(details)
+    error = {"code": code or CODES.get(status, "error"), "message": message, "details": json_details}
     return web.json_response({"error": error}, status=status)
 
 
 @web.middleware
 async def error_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Turn every exception into an error response; unexpected ones are logged with their traceback."""
+    """Turn every exception into an error response. Unexpected ones are logged with their traceback."""
     try:
         return await handler(request)
     except web.HTTPException as error:
@@ -73,8 +73,8 @@ async def error_middleware(request: web.Request, handler: Handler) -> web.Stream
         if isinstance(error, ConnectionError) and _is_client_disconnected(request):
             return web.Response(status=CLIENT_GONE)  # nobody receives it; it is for the metrics
         logger.exception("%s %s failed", request.method, request.path)
-        known = isinstance(error, RingriftError) and not isinstance(error, InvariantError)
-        return error_response(500, str(error) if known else "internal error: see logs/coordination.log")
+        is_user_facing = isinstance(error, RingriftError) and not isinstance(error, InvariantError)
+        return error_response(500, str(error) if is_user_facing else "internal error: see logs/coordination.log")
 
 
 def _is_client_disconnected(request: web.Request) -> bool:
@@ -82,12 +82,18 @@ def _is_client_disconnected(request: web.Request) -> bool:
 
 
 async def parse_request_body(request: web.Request, model: type[Model]) -> Model:
-    """Parse the JSON body of a request, of any content type; an empty body counts as {}. RequestError if invalid."""
+    """Parse a request's body as JSON, whatever its content type. An empty body counts as {}.
+
+    Raises RequestError if the body is invalid.
+    """
     return parse_json_body(await request.read(), model, lenient=not request.path.startswith(NODE_PATHS))
 
 
 def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False) -> Model:
-    """Parse a JSON body that was read already, with `lenient` as people send it; errors as `parse_request_body`."""
+    """Parse a JSON body that was read already, or raise RequestError.
+
+    With `lenient`, values are first coerced from the forms in which people write them.
+    """
     try:
         fields = json.loads(content or b"{}")
         if lenient:
@@ -95,7 +101,7 @@ def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False
         return model.model_validate(fields)
     except ValidationError as error:
         errors = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
-        details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in errors)
+        details = tuple(f"{'.'.join(map(str, problem['loc'])) or 'body'}: {problem['msg']}" for problem in errors)
         raise RequestError("the request body has invalid fields", 400, details) from None
     except (ValueError, RecursionError):
         raise RequestError("the request body is not valid JSON") from None

@@ -19,30 +19,36 @@ from p2p.transport.server.error_responses import Handler, RequestError
 from ringrift_core.config.input_coercion import coerce_value
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
-LIMIT_MAX = 1000  # rows in a response
+LIMIT_MAX = 1000  # most rows in a response
 LIMIT_DEFAULT = 100
-DEPTH_MAX = 32  # nested lists and objects
+DEPTH_MAX = 32  # the deepest allowed nesting of lists and objects
 # A string without an end matches up to the end of the text, so that each byte is scanned only once
 _TOKEN = re.compile(rb'"(?:[^"\\]|\\.)*+(?:"|\\?\Z)|[\[{]|[\]}]', re.DOTALL)
 
 
 def json_response(record: BaseModel, status: int = 200) -> web.Response:
-    """A response with a record as JSON. Serialize large records in a thread instead, and use `raw_json_response`."""
+    """Respond with a record as JSON. For a large record, serialize it in a thread and use `raw_json_response`."""
     return raw_json_response(record.model_dump_json(), status)
 
 
 def raw_json_response(content: str | bytes, status: int = 200) -> web.Response:
-    """A response with JSON that is serialized already."""
+    """Return a response with JSON that is serialized already."""
     return web.Response(body=content, status=status, content_type="application/json")
 
 
 def parse_limit_param(request: web.Request) -> int:
-    """The query parameter `limit`, by default LIMIT_DEFAULT; RequestError if it is not a number from 1 to LIMIT_MAX."""
+    """Return the query parameter `limit`, by default LIMIT_DEFAULT.
+
+    Raises RequestError if it is not a number from 1 to LIMIT_MAX.
+    """
     return parse_int_param(request, "limit", 1, LIMIT_MAX, LIMIT_DEFAULT)
 
 
 def parse_int_param(request: web.Request, name: str, minimum: int, maximum: int = LIMIT_MAX, default: int = 0) -> int:
-    """A query parameter, `default` if it is absent; RequestError if it is not a number from `minimum` to `maximum`."""
+    """Return a query parameter as an integer, or `default` if it is absent.
+
+    Raises RequestError if it is not a number from `minimum` to `maximum`.
+    """
     text = get_query_param(request, name) or str(default)
     number = coerce_value(text, {"type": "integer"})
     if not (isinstance(number, int) and minimum <= number <= maximum):
@@ -51,20 +57,22 @@ def parse_int_param(request: web.Request, name: str, minimum: int, maximum: int 
 
 
 def get_query_param(request: web.Request, name: str) -> str | None:
-    """A query parameter; None if it is absent, or is empty or `null`, as clients send a missing value."""
+    """Return a query parameter, or None if it is absent, empty or `null`, which clients send for a missing value."""
     text = request.query.get(name, "").strip()
     return None if text in {"", "null"} else text
 
 
 async def read_body(request: web.Request, limit_s: float, bytes_max: int) -> bytes:
-    """Read the body of a request; RequestError if it has a Content-Encoding, is too long or takes too long.
+    """Read the body of a request.
 
-    A body without Content-Length is read up to the limit of the aiohttp application before its length is checked.
+    Raises RequestError if it has a Content-Encoding, is too long or takes too long. A body without Content-Length is
+    read up to the limit of the aiohttp application before its length is checked.
     """
     if request.headers.get("Content-Encoding", "identity").strip().lower() != "identity":
         raise RequestError("send the body uncompressed, without Content-Encoding", 415)
     if (request.content_length or 0) > bytes_max:
         raise RequestError("the request body is too long", 413)
+
     try:
         async with asyncio.timeout(limit_s):
             content = await request.read()
@@ -80,7 +88,7 @@ async def read_body(request: web.Request, limit_s: float, bytes_max: int) -> byt
 
 
 def require_valid_json(content: bytes) -> None:
-    """RequestError unless a body is empty, or JSON in UTF-8 of at most DEPTH_MAX levels."""
+    """Raise RequestError unless a body is empty, or is UTF-8 JSON with at most DEPTH_MAX levels."""
     if not content:
         return
     if is_nested_too_deep(content, DEPTH_MAX):
@@ -92,7 +100,7 @@ def require_valid_json(content: bytes) -> None:
 
 
 def is_nested_too_deep(content: bytes, depth_max: int) -> bool:
-    """Whether lists and objects are nested deeper than `depth_max`; takes linear time for any content."""
+    """Return whether lists and objects are nested deeper than `depth_max`. Takes linear time for any content."""
     depth = 0
     for token in _TOKEN.finditer(content):
         letter = token[0][:1]

@@ -21,9 +21,11 @@ PROGRAMS = frozenset({
     "apache2", "cache-main", "caddy", "cloudflared", "envoy", "frpc", "haproxy", "httpd", "lighttpd", "nginx", "ngrok",
     "openresty", "squid", "stunnel", "stunnel4", "traefik",
 })  # fmt: skip
-FRESH_S = 1.0  # for which the list of proxies is reused for requests that change nothing
+FRESH_S = 1.0  # how long the list of proxies is reused for requests that change nothing
 SO_PEERCRED = getattr(socket, "SO_PEERCRED", 17)  # used on Linux only
 CREDENTIALS = struct.Struct("3i")  # SO_PEERCRED: pid, uid, gid
+UID_COLUMN = 7  # in /proc/net/tcp
+INODE_COLUMN = 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,58 +44,71 @@ class LocalProxyDetector:
         self._known: WeakKeyDictionary[asyncio.BaseTransport, bool] = WeakKeyDictionary()
 
     async def is_proxied(self, transport: asyncio.BaseTransport | None, *, changes: bool) -> bool:
-        """Whether a proxy has opened a local connection; `changes`: its request changes something."""
+        """Return whether a proxy has opened a local connection.
+
+        Set `changes` if the request changes something. The list of running proxies is then read anew.
+        """
         if sys.platform != "linux":
             return False
         if transport is None or transport.is_closing():
             return True
         if transport in self._known:
             return self._known[transport]
+
         connection = transport.get_extra_info("socket")
         pid = _read_client_pid(connection) if connection.family == socket.AF_UNIX else None
-        is_current = changes or self._monotonic() >= self._listed_at + FRESH_S
-        if is_current:
-            self._running, self._listed_at = await asyncio.to_thread(_find_running_proxies), self._monotonic()
+        must_refresh = changes or self._monotonic() >= self._listed_at + FRESH_S
+        if must_refresh:
+            self._running = await asyncio.to_thread(_find_running_proxies)
+            self._listed_at = self._monotonic()
+
         if pid is not None or not self._running:
-            found = any(it.pid == pid for it in self._running)
+            is_proxy = any(proxy.pid == pid for proxy in self._running)
         else:
             ports = transport.get_extra_info("peername")[1], transport.get_extra_info("sockname")[1]
-            found = await asyncio.to_thread(_is_held_by_proxy, self._running, *ports)
-        if is_current or found:
-            self._known[transport] = found
-        return found
+            is_proxy = await asyncio.to_thread(_is_held_by_proxy, self._running, *ports)
+
+        # A negative result from an old list is not remembered.
+        if must_refresh or is_proxy:
+            self._known[transport] = is_proxy
+        return is_proxy
 
 
 def _read_client_pid(connection: socket.socket) -> int:
-    return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, CREDENTIALS.size))[0])
+    pid, _uid, _gid = CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, CREDENTIALS.size))
+    return int(pid)
 
 
 def _find_running_proxies() -> tuple[_ProxyProcess, ...]:
-    found = []
+    proxies = []
     with suppress(OSError):
         for pid in filter(str.isdigit, os.listdir(PROC)):
             with suppress(OSError), open(f"{PROC}/{pid}/comm", "rb", buffering=0) as name:
                 if name.read(64).strip().decode(errors="replace") in PROGRAMS:
-                    found.append(_ProxyProcess(int(pid), Path(PROC, pid).stat().st_uid))
-    return tuple(found)
+                    proxies.append(_ProxyProcess(int(pid), Path(PROC, pid).stat().st_uid))
+    return tuple(proxies)
 
 
 def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: int) -> bool:
-    """Whether a proxy holds the client's end of a connection; True if that end is closed, since nobody can tell then.
+    """Return whether a proxy holds the client's end of a connection.
 
-    Where the sockets of a proxy are hidden from this user, all connections of the proxy's user count as its own.
+    A closed end counts as a proxy's, since nobody can tell who held it. If the sockets of a proxy are hidden from this
+    user, all connections of the proxy's user count as the proxy's.
     """
-    held = set[str]()
-    users = set[int]()
+    proxy_fds = set[str]()
+    hidden_uids = set[int]()
     for proxy in proxies:  # before the table is read, so that a socket that is open there cannot be missed here
         try:
-            held.update(_list_process_fds(proxy.pid))
+            proxy_fds.update(_list_process_fds(proxy.pid))
         except PermissionError:
-            users.add(proxy.uid)
+            hidden_uids.add(proxy.uid)
         except OSError:  # it has ended
             continue
-    ends = [(uid, inode) for uid, inode in _find_client_sockets(port, own_port) if inode != "0"]
-    return not ends or any(uid in users or f"socket:[{inode}]" in held for uid, inode in ends)
+
+    client_sockets = [(uid, inode) for uid, inode in _find_client_sockets(port, own_port) if inode != "0"]
+    return not client_sockets or any(
+        uid in hidden_uids or f"socket:[{inode}]" in proxy_fds for uid, inode in client_sockets
+    )
 
 
 def _list_process_fds(pid: int) -> Iterator[str]:
@@ -103,9 +118,10 @@ def _list_process_fds(pid: int) -> Iterator[str]:
 
 
 def _find_client_sockets(port: int, own_port: int) -> Iterator[tuple[int, str]]:
-    """The user and the inode of each TCP socket that leads from `port` to `own_port` (proc_net(5))."""
+    """Yield the user and the inode of each TCP socket that leads from `port` to `own_port` (proc_net(5))."""
     for table in ("tcp", "tcp6"):
         with suppress(OSError):
             for row in map(str.split, Path(PROC, "net", table).read_text(encoding="ascii").splitlines()):
-                if row[1].endswith(f":{port:04X}") and row[2].endswith(f":{own_port:04X}"):
-                    yield int(row[7]), row[9]
+                local_address, remote_address = row[1:3]
+                if local_address.endswith(f":{port:04X}") and remote_address.endswith(f":{own_port:04X}"):
+                    yield int(row[UID_COLUMN]), row[INODE_COLUMN]

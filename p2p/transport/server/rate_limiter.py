@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from p2p.transport.request_source import rate_limit_key
 from p2p.transport.server.refusal_log import RateLimitBucket
 
-SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten
+SITES_MAX = 1024  # most peers that are remembered; the least recent caller is forgotten first
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,8 +17,8 @@ class RateLimit:
     per_s: float
 
     def create_bucket(self, now: float) -> RateLimitBucket:
-        """A full token bucket with this rate."""
-        return RateLimitBucket(self.burst, self.per_s, self.burst, now)
+        """Return a full token bucket with this rate."""
+        return RateLimitBucket(self.burst, self.per_s, left=self.burst, at_s=now)
 
 
 class PeerRateLimiter:
@@ -30,7 +30,7 @@ class PeerRateLimiter:
         self._sites: OrderedDict[str, RateLimitBucket] = OrderedDict()
 
     def try_acquire(self, address: str, now: float) -> bool:
-        """Count a request; return whether the peer may send it now."""
+        """Count a request, and return whether the peer may send it now."""
         site = rate_limit_key(address)
         if site not in self._sites:
             while len(self._sites) >= SITES_MAX:

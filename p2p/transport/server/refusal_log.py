@@ -29,11 +29,11 @@ class RateLimitBucket:
 
     burst: float
     per_s: float
-    left: float
-    at_s: float
+    left: float  # tokens that remain
+    at_s: float  # when `left` was last refilled
 
     def try_acquire(self, now: float) -> bool:
-        """Take a token; False if none is left."""
+        """Take a token. Returns False if none is left."""
         self.left = min(self.burst, self.left + max(0.0, now - self.at_s) * self.per_s)
         self.at_s = now
         if self.left < 1:
@@ -56,8 +56,8 @@ class RefusalLog:
         self._peers_max = peers_max
         self._all = RateLimitBucket(ALL_BURST, ALL_PER_S, ALL_BURST, monotonic())
         self._peers: OrderedDict[str, _PeerLogBudget] = OrderedDict()  # by peer, the latest at the end
-        self._suppressed = 0  # by peers that have lost their bucket
-        self.counts: Counter[str] = Counter()  # of all refusals, by code
+        self._suppressed = 0  # unlogged refusals of peers that have lost their bucket
+        self.counts: Counter[str] = Counter()  # all refusals, by code
 
     def record(self, refusal: Refusal, method: str, target: str, address: str) -> None:
         """Log a refusal, or only count it if the rate limit is reached."""
@@ -68,15 +68,16 @@ class RefusalLog:
         if not (peer.bucket.try_acquire(now) and self._all.try_acquire(now)):
             peer.suppressed += 1
             return
-        shown = ascii(target[:PATH_CHARS_MAX])
-        cut = "..." if len(target) > PATH_CHARS_MAX else ""
-        request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
-        more = f" ({peer.suppressed} earlier ones were not logged)" if peer.suppressed else ""
-        logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, more)
+
+        path_text = ascii(target[:PATH_CHARS_MAX])
+        ellipsis = "..." if len(target) > PATH_CHARS_MAX else ""
+        request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {path_text}{ellipsis}"
+        suppressed_note = f" ({peer.suppressed} earlier ones were not logged)" if peer.suppressed else ""
+        logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, suppressed_note)
         peer.suppressed = 0
 
     def flush(self) -> None:
-        """Log the number of refusals that got no line; called periodically and at shutdown."""
+        """Log the number of refusals that got no line. Call this periodically and at shutdown."""
         count = self.suppressed_count
         if count:
             self._suppressed = 0
@@ -95,6 +96,7 @@ class RefusalLog:
             while len(self._peers) >= self._peers_max:
                 _, oldest = self._peers.popitem(last=False)
                 self._suppressed += oldest.suppressed
-            peer = self._peers[site] = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
+            peer = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
+            self._peers[site] = peer
         self._peers.move_to_end(site)
         return peer

@@ -26,18 +26,21 @@ from p2p.transport.tls.peer_check import PeerCheck
 from ringrift_core.config.environment import ConfigError
 
 PEM_BLOCK = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)-----END")
-CHAIN_MAX = 10  # certificates; CAs that sign each other form a cycle
-NAME_CHARS_MAX = 100  # of a CA in a message
+CHAIN_MAX = 10  # most certificates in a chain, because CAs that sign each other form a cycle
+NAME_CHARS_MAX = 100  # the longest name of a CA in a message
 
 
 class RelayAwareClientContext(SwappableTlsContext):
-    """Verifies servers by their address, and through `relayed` nodes that have none."""
+    """A client context that verifies servers by their address. `relayed` verifies nodes that have no address."""
 
     relayed: RelayedCertVerifier
 
 
 class ReloadingTlsContexts:
-    """`server` presents the certificate; `client` trusts the CA file and the certificate's own file."""
+    """A server and a client context that follow their files.
+
+    `server` presents the certificate. `client` trusts the CA file and the certificate's own file.
+    """
 
     def __init__(
         self,
@@ -47,23 +50,26 @@ class ReloadingTlsContexts:
         wall: Callable[[], float] = time.time,  # noqa: TID251 - the clock by which OpenSSL verifies
         hosts: Collection[str] = (),
     ) -> None:
-        """`files` are certificate and key; None for a client only. Reads them; ConfigError if they cannot be used.
+        """Load the files, and have `reloader` watch them.
 
-        `hosts` are the names and addresses that the settings give this server.
+        `files` are the certificate and the key, or None for a process that is only a client. `hosts` are the names and
+        addresses that the settings give this server. Raises ConfigError if the files cannot be used.
         """
-        self.published_hosts: Callable[[], Collection[str]] = tuple  # at which the members of its cluster dial it
+        # Returns the hosts at which members dial this server.
+        self.published_hosts: Callable[[], Collection[str]] = tuple
         self._hosts = hosts
         self._peer_check: PeerCheck | None = None
         self.server = SwappableTlsContext(ssl.PROTOCOL_TLS_SERVER)
         self.client = RelayAwareClientContext(ssl.PROTOCOL_TLS_CLIENT)
         self.client.relayed = RelayedCertVerifier()
-        self.chain: tuple[CertificateValidity, ...] = ()  # of the certificate in use, then of its issuers
+        self.chain: tuple[CertificateValidity, ...] = ()  # the validity of the certificate in use, then of its issuers
         self._load_server = load_server
         self._wall = wall
         self._leaf: x509.Certificate | None = None
         self._own: list[bytes] = []
         self._authorities: list[bytes] = []
         self._is_started = False
+
         if (ca_file := ssl.get_default_verify_paths().cafile) is not None:  # SSL_CERT_FILE, or the system's bundle
             reloader.watch_files("CA file", [Path(ca_file)], lambda: self._load_ca_file(Path(ca_file)), required=False)
         if files is not None:
@@ -72,7 +78,7 @@ class ReloadingTlsContexts:
         self._update_trust()
 
     def refusal_conditions(self, node: str) -> Iterator[Condition]:
-        """A condition if peers accept the certificate in use at none of the published hosts."""
+        """Yield a condition if peers accept the certificate in use at none of the published hosts."""
         check = self._peer_check
         refusals = [check.refusal(host) for host in self.published_hosts()] if check else []
         if refusals and all(refusals):
@@ -91,16 +97,19 @@ class ReloadingTlsContexts:
 
     def _load_certificate(self, cert: Path, key: Path) -> None:
         server = self._load_server(cert, key)
-        own = read_certificates(cert)
-        leaf = parse_leaf(own, cert)
+        own_certificates = read_certificates(cert)
+        leaf = parse_leaf(own_certificates, cert)
+
+        # On a reload, do not replace a working certificate with one that clients would refuse.
         if self._peer_check is not None:
-            chain = build_chain(leaf, [*own, *self._authorities])
+            chain = build_chain(leaf, [*own_certificates, *self._authorities])
             if leaf != self._leaf:
                 self._require_valid_dates(chain, cert)
             self._require_accepted(PeerCheck(server, chain), self._peer_check, cert)
+
         self.server.current = server
         self._leaf = leaf
-        self._own = own
+        self._own = own_certificates
         self._update_trust()
 
     def _require_valid_dates(self, chain: Sequence[x509.Certificate], cert: Path) -> None:
@@ -111,9 +120,13 @@ class ReloadingTlsContexts:
                 raise ConfigError(f"{cert}: the {validity.name} is valid only {period}")
 
     def _require_accepted(self, renewed: PeerCheck, current: PeerCheck, cert: Path) -> None:
-        """Only what works now must keep working: few certificates have all names of their machine."""
+        """Raise ConfigError if the renewed certificate fails for a host for which the current one works.
+
+        Other hosts do not matter, because few certificates have all names of their machine.
+        """
         for host in (None, *self._hosts, *self.published_hosts()):
-            if (refusal := renewed.refusal(host)) and not current.refusal(host):
+            refusal = renewed.refusal(host)
+            if refusal and not current.refusal(host):
                 raise ConfigError(f"clients would refuse {cert}: {refusal}; to use it anyway, restart this process")
 
     def _update_trust(self) -> None:
@@ -129,7 +142,10 @@ class ReloadingTlsContexts:
 
 
 def read_certificates(path: Path) -> list[bytes]:
-    """The certificates in a PEM file, as DER; ConfigError if it is unreadable, empty or truncated."""
+    """Return the certificates in a PEM file, as DER.
+
+    Raises ConfigError if it is unreadable, empty or truncated.
+    """
     try:
         content = path.read_bytes()
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
@@ -141,7 +157,10 @@ def read_certificates(path: Path) -> list[bytes]:
 
 
 def parse_leaf(certificates: Sequence[bytes], path: Path) -> x509.Certificate:
-    """The first certificate of a file; ConfigError if it is malformed."""
+    """Return the first certificate of a file.
+
+    Raises ConfigError if it is malformed.
+    """
     try:
         return x509.load_der_x509_certificate(certificates[0])
     except (IndexError, ValueError, x509.InvalidVersion) as error:
@@ -149,7 +168,10 @@ def parse_leaf(certificates: Sequence[bytes], path: Path) -> x509.Certificate:
 
 
 def build_chain(leaf: x509.Certificate, candidates: Sequence[bytes]) -> list[x509.Certificate]:
-    """A certificate and its issuers among `candidates`. Of several editions of a CA, the longest-lived one counts."""
+    """Return a certificate and its issuers among `candidates`.
+
+    Of several editions of a CA, the longest-lived one counts.
+    """
     chain = [leaf]
     while len(chain) < CHAIN_MAX and chain[-1].issuer != chain[-1].subject:
         issuer = max(_find_issuers(chain[-1], candidates), key=lambda ca: ca.not_valid_after_utc, default=None)

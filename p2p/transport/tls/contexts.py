@@ -20,7 +20,10 @@ EVERYBODY_READS = 0o004
 
 
 def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
-    """The context of a server with this certificate; ConfigError says which file is wrong and what to do."""
+    """Create a server context with this certificate.
+
+    Raises a ConfigError that says which file is wrong and what to do.
+    """
     for name, path in (("node.tls_cert", cert), ("node.tls_key", key)):
         try:
             with path.open("rb") as file:
@@ -30,6 +33,7 @@ def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
             raise ConfigError(f"{name}: {path} cannot be read ({error.strerror})") from error
         if path == key and stat.S_IMODE(mode) & EVERYBODY_READS:
             raise ConfigError(f"{name}: {path} is world-readable; {EXPOSED_ADVICE}")
+
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
@@ -49,7 +53,7 @@ def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
 
 
 def create_client_context(cert: Path | None = None) -> ssl.SSLContext:
-    """The context of a client that trusts the system's CAs and the certificates in a file.
+    """Return the context of a client that trusts the system's CAs and the certificates in a file.
 
     If SSL_CERT_FILE is set, OpenSSL reads the CAs from there.
     """
@@ -60,7 +64,7 @@ def create_client_context(cert: Path | None = None) -> ssl.SSLContext:
 
 
 def client_context_with_cas(certificates: Sequence[bytes]) -> ssl.SSLContext:
-    """The context of a client that trusts the system's CAs and these DER certificates."""
+    """Return the context of a client that trusts the system's CAs and these DER certificates."""
     context = create_client_context()
     if certificates:
         context.load_verify_locations(cadata=b"".join(certificates))
@@ -91,30 +95,38 @@ class SwappableTlsContext(ssl.SSLContext):
 
 
 class RelayedCertVerifier:
-    """Verifies nodes without an address: their certificate is that of this node, which all share, or has their name."""
+    """Verifies nodes that have no address.
+
+    Their certificate must either name the node, or be the one that this node has too, as when all nodes share one.
+    """
 
     def __init__(self, cert: Path | None = None) -> None:
-        """Without `cert` nobody is trusted until `update_certificate` is called."""
+        """Create a verifier. Without `cert`, it trusts nobody until `update_certificate` is called."""
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._own: frozenset[object] = frozenset()
+        self._own_names: frozenset[object] = frozenset()
         if cert is not None:
             self.update_certificate(create_client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
 
     def update_certificate(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
         """Take over a new client context, and this node's certificate."""
         context.check_hostname = False
-        self.context, self._own = context, _read_subject_names(own.public_bytes(Encoding.DER))
+        own_names = _read_subject_names(own.public_bytes(Encoding.DER))
+        self.context = context
+        self._own_names = own_names
 
     def is_valid_for_node(self, connection: ssl.SSLObject, node: str) -> bool:
-        """Whether the certificate of a connection, which `context` has verified, is that of a node."""
-        names = {str(it[1]).lower() for it in (connection.getpeercert() or {}).get("subjectAltName", ())}
-        return (
-            node.lower() in names or _read_subject_names(connection.getpeercert(binary_form=True) or b"") == self._own
-        )
+        """Return whether the certificate of a connection, which `context` has verified, is that of a node."""
+        alt_names = (connection.getpeercert() or {}).get("subjectAltName", ())
+        if node.lower() in {str(entry[1]).lower() for entry in alt_names}:
+            return True
+        return _read_subject_names(connection.getpeercert(binary_form=True) or b"") == self._own_names
 
 
 def _read_subject_names(der: bytes) -> frozenset[object]:
-    """What stays the same when a certificate is renewed: all its names. Without any, the certificate itself."""
+    """Return all names of a certificate, which stay the same when it is renewed.
+
+    A certificate without readable names is identified by its own bytes.
+    """
     try:
         certificate = x509.load_der_x509_certificate(der)
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -127,7 +139,7 @@ def _read_subject_names(der: bytes) -> frozenset[object]:
 
 
 def plain_http_warning(host: str, *, tls: bool, token: bool) -> str | None:
-    """A warning if a node that listens at `host` gets tokens over plain HTTP from other machines, else None."""
+    """Return a warning if a node that listens at `host` gets tokens over plain HTTP from other machines, else None."""
     if tls or not token or is_loopback_host(host):
         return None
     return (

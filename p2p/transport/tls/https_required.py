@@ -15,12 +15,12 @@ PACKAGE = "/package/"  # public; a rented machine checks it against the digest i
 
 
 def is_tls_or_exempt(request: web.BaseRequest) -> bool:
-    """Whether a port with TLS serves a request."""
+    """Return whether a port with TLS serves a request."""
     return request.secure or request.path == ALLOWED or request.path.startswith((f"{ALLOWED}/", PACKAGE))
 
 
 def https_required_response() -> web.Response:
-    """The error, in the same format as that of every route."""
+    """Build the response that tells a client to use https, in the error format of all routes."""
     error = {"code": CODE, "message": MESSAGE, "details": []}
     response = web.json_response({"error": error}, status=400)
     response.force_close()

@@ -50,7 +50,7 @@ class KeyPin(aiohttp.Fingerprint):
             raise PinMismatchError("its certificate does not match its node key")
 
 
-FindPin = Callable[[str], KeyPin | None]  # None: only a trusted certificate is accepted
+FindPin = Callable[[str], KeyPin | None]  # None means that only a trusted certificate is accepted
 
 
 def no_pin(_subject: str) -> None:
@@ -59,7 +59,10 @@ def no_pin(_subject: str) -> None:
 
 @cache
 def unverified_tls_context() -> ssl.SSLContext:
-    """A client context that accepts any certificate: for use with a pin, or where no data is trusted or secret."""
+    """Return a client context that accepts any certificate.
+
+    Use it only with a pin, or where no data is trusted or secret.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -67,9 +70,10 @@ def unverified_tls_context() -> ssl.SSLContext:
 
 
 def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -> ssl.SSLContext:
-    """A server context that presents the node key: by SNI beside a `configured` certificate, else always.
+    """Return a server context that presents a certificate for the node key.
 
-    Reads and writes the data folder; StorageError if that fails.
+    With a `configured` context, that certificate is presented only to clients that ask for SERVER_NAME. This reads and
+    writes the data folder, and raises StorageError if that fails.
     """
     pem = load_or_create_key(data_dir).export_cert_and_private_key(SERVER_NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -15,13 +15,19 @@ class PeerCheck:
     """Checks the issuers, purpose and names of a certificate. Its dates have their own conditions."""
 
     def __init__(self, server: ssl.SSLContext, chain: Sequence[x509.Certificate]) -> None:
-        """`chain` is the server's certificate, followed by those of its issuers that this machine has."""
+        """Create the check of a server context.
+
+        `chain` is the server's certificate, followed by those of its issuers that this machine has.
+        """
         self._server = server
         self._trusted = [link for link in chain if link is not chain[0] or link.issuer == link.subject]
         self._refusals: dict[str | None, str] = {}
 
     def refusal(self, host: str | None) -> str:
-        """Why a peer that dials a host refuses the certificate; "" if it accepts it. None checks no name."""
+        """Return why a peer that dials `host` would refuse the certificate, or "" if it would accept it.
+
+        If `host` is None, no name is checked.
+        """
         if host not in self._refusals:
             self._refusals[host] = self._handshake(host)
         return self._refusals[host]

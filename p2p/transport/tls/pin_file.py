@@ -27,7 +27,10 @@ def save_pins(data_dir: Path, keys: Mapping[str, str]) -> None:
 
 
 def load_pins(data_dir: Path) -> Mapping[str, str] | None:
-    """The stored public keys by node; None if the node has not joined with pins. StorageError for a damaged file."""
+    """Return the stored public keys by node, or None if the node has not joined with pins.
+
+    Raises StorageError for a damaged file.
+    """
     path = data_dir / IDENTITY_FOLDER / PINS_NAME
     try:
         return StoredPins.model_validate_json(path.read_bytes()).keys
