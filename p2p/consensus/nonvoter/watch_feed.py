@@ -123,6 +123,9 @@ class WatchFeed(Generic[S]):
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
         if version is None:
             version = self._replica.version
+        if version < self._last_version:  # after a rollback, the same versions may get other contents
+            self._snapshots.clear()
+            self._frames.clear()
         if version != self._last_version:
             self._records.clear()
             self._bytes = 0

@@ -580,3 +580,19 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(stal
                 await until(lambda: follower.state.schema_version == 3)
 
     asyncio.run(run())
+
+
+def test_a_feed_forgets_the_snapshot_and_records_that_its_voter_has_rolled_back():
+    listeners = []
+    replica = SimpleNamespace(version=1, state=b"base", on_record=listeners.append)
+    feed = WatchFeed(replica, bytes)
+
+    async def run() -> None:
+        for payload in (b"diverged", b"agreed"):
+            replica.version = 2
+            replica.state = payload
+            listeners[0](2, payload)
+            assert decode_response(await feed.answer(WatchRequest(since=0))).content == payload
+            assert decode_response(await feed.answer(WatchRequest(since=1))).payloads == (payload,)
+
+    asyncio.run(run())
