@@ -41,13 +41,13 @@ from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.matches.match_file import read_rating_exclusions, write_rating_exclusions
 from ringrift_core.jobs.spec import GauntletSpec, GauntletVerificationSpec
 
-REFUTED = "refuted"  # in place of a guest's name
+REFUTED = "refuted"  # the reason for excluding a match of a refuted gauntlet; other exclusions name a guest
 POLL_S = 1.0
-MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet counts as refuted
-CHECK_S = 1800.0  # for a check; most take seconds
-POLL_TIMEOUT_S = 4 * CHECK_S  # for all that wait
-RETRY_S = 60.0  # before a check that could not be made is tried again
-KNOWN_MAX = 1000  # gauntlets whose verification results are remembered
+MISSING_S = 600.0  # a gauntlet whose files do not arrive within this time counts as refuted
+CHECK_S = 1800.0  # timeout of one check; most take seconds
+POLL_TIMEOUT_S = 4 * CHECK_S  # timeout of one pass over all waiting gauntlets
+RETRY_S = 60.0  # delay before retrying a check that could not run
+KNOWN_MAX = 1000  # how many verification results are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any matchup
 VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
 BlockRange = tuple[int, int, int]  # index of a matchup, its first block, and the one after the last
@@ -73,7 +73,7 @@ class GauntletVerifier:
         self._quarantine = quarantine
         self._clock = clock
         self._withdrawn = withdrawn
-        self._listed: tuple[object, ...] = ()  # what the lists of unrated matches were last made from
+        self._listed: tuple[object, ...] = ()  # the inputs from which the lists of unrated matches were last built
         self._budget = new_verification_budget()
         self._wanted: dict[tuple[str, str], tuple[str, Job]] = {}  # result stems and jobs, by game and verdict
         self._faults: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
@@ -85,43 +85,52 @@ class GauntletVerifier:
         return Service(name="EVIDENCE", run=self._verification_loop)
 
     def is_refuted(self, learner: Learner, net: NetRecord) -> bool:
-        """Whether the verdict on a net has failed verification, as far as this node knows so far."""
+        """Return whether the verdict on a net has failed verification, as far as this node knows so far."""
         state = self._source.state
         job = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet) if state.guest_origins(learner.game) else None
         return job is not None and bool(self._lookup_fault(job))
 
     def read_result(self, game: str, stem: str) -> GauntletResult:
-        """Read a stored gauntlet; StorageError if it is not here or damaged."""
+        """Read a stored gauntlet. Raises StorageError if it is not here or damaged."""
         return read_gauntlet(self._folder.gauntlet(game, stem))
 
     def find_promotion_blocker(self, learner: Learner, net: NetRecord) -> PromotionBlocker | None:
-        """Why a net cannot become champion, or not yet; None if it can."""
+        """Return what keeps a net from becoming champion, for now or for good, or None if nothing does."""
         state = self._source.state
         if not is_trusted_net(state, net.sha256) and not self._folder.net(net.sha256).exists():
             return PromotionBlocker(f"none of the cluster's own machines has checked the net {net.sha256[:16]} yet")
         if net.gauntlet is None:
             return None
+
         job = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
         if job is None and not state.guest_origins(learner.game):
             return None  # only the cluster's own machines have ever been members
         if job is None:
             reason = "the machine that played its gauntlet is no longer known: request another gauntlet"
             return PromotionBlocker(reason, is_final=True)
-        if not (fault := self._lookup_fault(job)):
-            return VERIFYING if fault is None else None
+        fault = self._lookup_fault(job)
+        if fault is None:
+            return VERIFYING
+        if not fault:
+            return None
         return PromotionBlocker(f"the gauntlet from {job.node} failed verification: {fault}", is_final=True)
 
     def _lookup_fault(self, job: Job) -> str | None:
-        """What is wrong with a gauntlet; "" if nothing, None while it is being verified."""
+        """Return what is wrong with a gauntlet, or "" if nothing is.
+
+        If it has not been verified yet, queue it for verification and return None.
+        """
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
         if not any(guest_played_blocks(self._source.state, job)):
             return ""
         if self._source.state.schema_version < NO_NET_SCHEMA and _has_failed_an_ablation(job):
             return self._faults.setdefault(job.outcome.result, "")  # it has no file that could be verified
-        if (stem := job.outcome.result) not in self._faults:
+
+        stem = job.outcome.result
+        if stem not in self._faults:
             key = job.game, job.outcome.verdict
-            _, waiting = self._wanted.setdefault(key, (stem, job))
-            if (waiting.ended_at or 0.0) < (job.ended_at or 0.0):
+            _, waiting_job = self._wanted.setdefault(key, (stem, job))
+            if (waiting_job.ended_at or 0.0) < (job.ended_at or 0.0):
                 self._wanted[key] = stem, job
         return self._faults.get(stem)
 
@@ -135,6 +144,7 @@ class GauntletVerifier:
                     self._budget.spend(self._clock() - started, started)
                 if self._is_checked_or_obsolete(stem, job):
                     del self._wanted[key]  # a newer gauntlet is requested again, and then waits at the end
+
             waiting = {stem for stem, _ in tuple(self._wanted.values())}
             self._requested_at = {stem: at for stem, at in self._requested_at.items() if stem in waiting}
             await self._refresh_unrated_matches()
@@ -142,7 +152,7 @@ class GauntletVerifier:
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     def _is_checked_or_obsolete(self, stem: str, job: Job) -> bool:
-        """Whether a gauntlet has been checked, or was played against a former champion and so decides nothing."""
+        """Return whether a gauntlet has been checked, or decides nothing because the champion has changed."""
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
         return stem in self._faults or job.task.champion != self._source.state.learner(job.game).champion
 
@@ -150,10 +160,13 @@ class GauntletVerifier:
         state = self._source.state
         guests = frozenset(self._withdrawn())
         refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
-        busy = frozenset(job.id for guest in guests for job in state.jobs.on(guest))  # these may still hand in matches
-        if (guests, refuted, busy) == self._listed:
+        running_jobs = frozenset(
+            job.id for guest in guests for job in state.jobs.on(guest)
+        )  # these may still hand in matches
+        if (guests, refuted, running_jobs) == self._listed:
             return
-        self._listed = (guests, refuted, busy)
+
+        self._listed = (guests, refuted, running_jobs)
         try:
             await asyncio.to_thread(update_unrated_matches, self._folder, state, guests, refuted)
         except StorageError as error:
@@ -163,11 +176,12 @@ class GauntletVerifier:
             )
 
     async def _verify_if_ready(self, stem: str, job: Job) -> None:
-        """Check a gauntlet if its files are here; the next poll tries again if that was not possible."""
+        """Check a gauntlet if its files are here. The next poll tries again if that was not possible."""
         now = self._clock()
         requested_at = self._requested_at.setdefault(stem, now)
-        if now < requested_at:  # after a check that could not be made
+        if now < requested_at:  # the retry of a failed check is not due yet
             return
+
         if not await asyncio.to_thread(self._has_all_files, stem, job):
             if now - requested_at > MISSING_S:
                 self._record_verdict(stem, job, "its games are only on nodes that are not responding", {job.node})
@@ -175,10 +189,12 @@ class GauntletVerifier:
         assert isinstance(job.task, GauntletTask), "it is a gauntlet"
         if not await asyncio.to_thread(self._folder.net(job.task.candidate).exists):
             return  # a slow download is not the fault of the machine that played
+
         try:
             async with asyncio.timeout(CHECK_S):
                 fault = await self._run_check_process(stem, job, guest_played_blocks(self._source.state, job))
-                self._record_verdict(stem, job, fault, await self._find_faulty_nodes(stem, job) if fault else ())
+                faulty_nodes = await self._find_faulty_nodes(stem, job) if fault else ()
+                self._record_verdict(stem, job, fault, faulty_nodes)
         except (RingriftError, TimeoutError) as error:
             self._requested_at[stem] = now + RETRY_S
             logger.warning("the gauntlet %s cannot be checked yet: %s", stem, str(error) or f"it took {CHECK_S:g} s")
@@ -186,27 +202,29 @@ class GauntletVerifier:
     async def _find_faulty_nodes(self, stem: str, job: Job) -> Collection[str | None]:
         """Find out who submitted the invalid results: the node that ran the gauntlet, or some of its helpers."""
         if is_guest_job(self._source.state, job) and await self._run_check_process(stem, job, ()):
-            return {job.node}  # not only the decisions are wrong
-        parts = _guest_parts(self._source.state, job)
-        helpers = {it.node for it in parts}
-        blocks = {node: [_part_blocks(part) for part in parts if part.node == node] for node in helpers}
-        found = {node for node in helpers if await self._run_check_process(stem, job, blocks[node])}
-        return found or ({job.node} if is_guest_job(self._source.state, job) else helpers)
+            return {job.node}  # the result is invalid even without checking any block's moves
 
-    def _record_verdict(self, stem: str, job: Job, fault: str, faulty: Collection[str | None]) -> None:
+        # Check each helper's blocks separately.
+        parts = _guest_parts(self._source.state, job)
+        helpers = {part.node for part in parts}
+        blocks = {node: [_part_blocks(part) for part in parts if part.node == node] for node in helpers}
+        faulty_helpers = {node for node in helpers if await self._run_check_process(stem, job, blocks[node])}
+        return faulty_helpers or ({job.node} if is_guest_job(self._source.state, job) else helpers)
+
+    def _record_verdict(self, stem: str, job: Job, fault: str, faulty_nodes: Collection[str | None]) -> None:
         self._faults[stem] = fault
-        for old in list(self._faults)[:-KNOWN_MAX]:
-            del self._faults[old]
+        for old_stem in list(self._faults)[:-KNOWN_MAX]:
+            del self._faults[old_stem]
         if not fault:
             logger.info("the gauntlet %s of %s was verified", stem, job.game)
             return
-        for node in faulty:
+        for node in faulty_nodes:
             if node is not None:
                 reason = f"the gauntlet {job.id} failed verification: {fault}"
                 self._quarantine.record_fault(node, reason, self._clock())
 
     def _has_all_files(self, stem: str, job: Job) -> bool:
-        """Whether a result and its matches are here; works on the disk."""
+        """Return whether a gauntlet's result and all its matches are on this node. Reads the disk."""
         with suppress(StorageError):
             matchups = self.read_result(job.game, stem).rows
             matches = (self._folder.results(job.game) / f"{matchup.match}.json" for matchup in matchups)
@@ -214,7 +232,10 @@ class GauntletVerifier:
         return False
 
     async def _run_check_process(self, stem: str, job: Job, blocks: Iterable[BlockRange]) -> str:
-        """Have a child process check a gauntlet, and who has played some blocks; returns what is wrong with it."""
+        """Verify a gauntlet in a child process, and return what is wrong with it, or "".
+
+        For `blocks`, the child also checks that the named players have chosen the moves.
+        """
         gauntlet = build_job_spec(job, self._folder, cores=1, seed=0)
         assert isinstance(gauntlet, GauntletSpec), "it is a gauntlet"
         assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
@@ -223,6 +244,7 @@ class GauntletVerifier:
         spec = GauntletVerificationSpec(
             gauntlet=gauntlet, result=stem, verdict=verdict, blocks=tuple(blocks), search_s=search_s
         )
+
         name = f"{LOCAL_JOB_PREFIX}evidence-{stem}"
         folder = self._folder.job(name)
         launch = LaunchRequest(name=name, fence=0, kind="evidence", spec=spec.model_dump_json().encode(), folder=folder)
@@ -240,27 +262,31 @@ class GauntletVerifier:
 def update_unrated_matches(
     folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]
 ) -> None:
-    """Update each configuration's list of unrated matches; `refuted` are stems of gauntlets. May raise StorageError."""
-    found: dict[str, dict[str, str]] = defaultdict(dict)
+    """Update each configuration's list of unrated matches. `refuted` are stems of gauntlets. May raise StorageError."""
+    new_exclusions: dict[str, dict[str, str]] = defaultdict(dict)
     for job in state.jobs.finished.values() if guests or refuted else ():
         if isinstance(job.outcome, GauntletOutcome) and job.outcome.result in refuted:
-            found[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
+            new_exclusions[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
         elif job.node is not None and job.node in guests:
-            found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
+            new_exclusions[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
+
     for game in state.learners:
-        listed = read_rating_exclusions(folder.results(game))
-        kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
-        if (unrated := found[game] | kept) != listed:
+        stored_exclusions = read_rating_exclusions(folder.results(game))
+        kept_exclusions = {
+            stem: reason for stem, reason in stored_exclusions.items() if reason == REFUTED or reason in guests
+        }
+        unrated = new_exclusions[game] | kept_exclusions
+        if unrated != stored_exclusions:
             write_rating_exclusions(folder.results(game), unrated)
 
 
 def is_guest_job(state: ClusterState, job: Job) -> bool:
-    """Whether a machine that is not the cluster's own has done a job."""
+    """Return whether a machine that is not the cluster's own has done a job."""
     return job.node is not None and state.is_guest(job.node)
 
 
 def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRange]:
-    """The blocks of a gauntlet that guests have played."""
+    """Yield the blocks of a gauntlet that guests have played."""
     if is_guest_job(state, gauntlet) and isinstance(gauntlet.task, GauntletTask):
         task = gauntlet.task
         roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
@@ -277,18 +303,18 @@ def _has_failed_an_ablation(job: Job) -> bool:
 
 
 def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
-    """The stems of a job's matches; those of a gauntlet are known only if its result is on this node."""
+    """Return the stems of a job's matches. Those of a gauntlet are known only if its result is on this node."""
     if isinstance(job.outcome, CanaryOutcome):
-        return [it.match for it in job.outcome.blocks]
+        return [blocks.match for blocks in job.outcome.blocks]
     if isinstance(job.outcome, GauntletOutcome):
         with suppress(StorageError):
-            return [it.match for it in read_gauntlet(folder.gauntlet(job.game, job.outcome.result)).rows]
+            return [matchup.match for matchup in read_gauntlet(folder.gauntlet(job.game, job.outcome.result)).rows]
     return []
 
 
 def _guest_parts(state: ClusterState, gauntlet: Job) -> list[Job]:
     parts = find_gauntlet_part_jobs(state, gauntlet)
-    return [it for it in parts if it.status is JobStatus.SUCCEEDED and is_guest_job(state, it)]
+    return [part for part in parts if part.status is JobStatus.SUCCEEDED and is_guest_job(state, part)]
 
 
 def _part_blocks(part: Job) -> BlockRange:
@@ -297,7 +323,7 @@ def _part_blocks(part: Job) -> BlockRange:
 
 
 async def _read_verification_result(child: JobProcess) -> str | None:
-    """What a check has found; None if it ended before."""
+    """Return the fault that a check reports ("" for none), or None if it ends without a result."""
     fault = None
     async for report in child.reports():
         if report.get("event") == "done":

@@ -12,28 +12,32 @@ from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
-BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
-COUNT_LAG_S = 1200.0  # from a shard to its count, at most: the nodes of a large cluster report rarely
-JOB_LAG_S = 600.0  # for which a job may write shards after it has ended in the state
-AHEAD_S = 120.0  # by which the clock of an audited guest may be ahead: voters refuse its commands at half of that
+BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # players without a net file
+COUNT_LAG_S = 1200.0  # longest delay between writing a shard and counting it; nodes of large clusters report rarely
+JOB_LAG_S = 600.0  # how long a job may still write shards after it has ended in the state
+AHEAD_S = 120.0  # how far an audited guest's clock may be ahead; voters refuse its commands at half of that
 SHARD_BYTES_MAX = 64 << 20  # an auditor holds a shard in memory; jobs write at most a quarter of that
 NET = "net"  # stands for every net of a configuration, because running jobs switch to new ones
 
-SelfplayKind = tuple[str, str, int, str]  # of selfplay: configuration, player, simulations, and `_search_key`
+SelfplayKind = tuple[str, str, int, str]  # configuration, player, simulations, and `_search_key`
 
 
 def replay_window_start(state: ClusterState, game: str, node: str = "") -> float:
-    """A time before the oldest shard in the replay window of any running or future training; 0 if unknown.
+    """Return a time before the oldest shard in the replay window of any running or future training.
 
-    The trials on `node` count too: they read one window for much longer than a run of the loop.
+    Returns 0 if unknown. The trials on `node` count too: they read one window for much longer than a run of the loop.
     """
-    running = [
-        it.task.rows_made for it in state.jobs.active_for_game(game, "training") if isinstance(it.task, TrainingTask)
+    sample_counts = [
+        job.task.rows_made for job in state.jobs.active_for_game(game, "training") if isinstance(job.task, TrainingTask)
     ]
     trials = (job.task for job in state.jobs.on(node) if job.task.kind == "trial" and job.game == game)
-    running += [run.rows_made for trial in trials for run in trial.runs]
-    samples = min([state.learner(game).total_data.rows, *running])
+    sample_counts += [run.rows_made for trial in trials for run in trial.runs]
+
+    # The run that saw the fewest samples has the oldest window.
+    samples = min([state.learner(game).total_data.rows, *sample_counts])
     first_sample = samples - replay_window_size(samples)
+
+    # Samples have no times, but each past run records how many existed when it was queued.
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, TrainingTask) and job.game == game and job.task.rows_made <= first_sample:
             return max(0.0, job.queued_at - COUNT_LAG_S)
@@ -41,14 +45,14 @@ def replay_window_start(state: ClusterState, game: str, node: str = "") -> float
 
 
 def is_auditable(ref: FileRef, now: float) -> bool:
-    """Whether an audit could draw a shard. No other shard of an audited guest is copied or trained on."""
+    """Return whether an audit could draw a shard. No other shard of an audited guest is copied or trained on."""
     return ref.kind == "shard" and not ref.parts and ref.size_bytes <= SHARD_BYTES_MAX and ref.at <= now + AHEAD_S
 
 
 def matches_advertised_ref(ref: FileRef, manifest: ShardManifest) -> bool:
-    """Whether a shard is what its node has listed."""
+    """Return whether a shard's manifest agrees with what its node has advertised."""
     made_at = int(manifest.header.created_at.timestamp())
-    parts = tuple(it.stem for it in manifest.parts)
+    parts = tuple(part.stem for part in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
     return actual == (ref.size_bytes, ref.at, ref.rows, ref.games, ref.parts)
 
@@ -69,7 +73,7 @@ class SelfplayJobMatcher:
                 self._latest[job.node, job.game] = kind
 
     def mismatch_reason(self, guest: str, manifest: ShardManifest) -> str:
-        """Why no job has requested the games of a shard; "" if one has.
+        """Return why no job has requested the games of a shard, or "" if one has.
 
         A guest's latest job always matches, because a node continues it while it is cut off.
         """
@@ -82,6 +86,7 @@ class SelfplayJobMatcher:
             return f"its games were played by an unknown {game} net"
         if type(sims) is not int:
             return "it does not name its number of simulations"
+
         kind = (game, player, sims, _search_key(header.search.get("search_version", 1), header.search.get("search")))
         is_recent = kind in self._until and header.created_at.timestamp() <= self._until[kind] + JOB_LAG_S
         if is_recent or self._latest.get((guest, game)) == kind:
@@ -95,5 +100,8 @@ def _requested_search_key(version: int, sims: int, target_weight: float | None) 
 
 
 def _search_key(version: object, settings: object) -> str:
-    """What a shard must share with its job. The settings of version 2 count, because some of them save work."""
+    """Encode the search settings in which a shard must match its job.
+
+    Those of version 1 are ignored. Those of version 2 are compared, because a guest could save work by changing them.
+    """
     return "" if version == 1 else json.dumps([version, settings], sort_keys=True)

@@ -25,20 +25,20 @@ class UnreliableMemberTracker:
         self._unstarted = UnstartedJobReaper(settings)
         self._clock = clock
         self._lost: Mapping[str, str] = {}
-        self._stopped = set[str]()  # suspected members, each stopped once, because a person may let it continue
+        self._stopped = set[str]()  # suspects that were drained; each is drained only once, since an admin may undo it
 
     @property
     def quarantined(self) -> Mapping[str, str]:
         """Members that may neither train nor evaluate for now, and why."""
         barred = dict.fromkeys(self.not_rented, "it is not among the machines that the cluster rents")
-        return barred | {node: it.reason for node, it in self.quarantine.active_entries(self._clock()).items()}
+        return barred | {node: entry.reason for node, entry in self.quarantine.active_entries(self._clock()).items()}
 
     @property
     def quarantine_conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
         for node, entry in self.quarantine.active_entries(self._clock()).items():
-            removing = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
-            remedy = f"{entry.reason}. The node will not get training or gauntlet jobs for now; {removing}"
+            removal_advice = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
+            remedy = f"{entry.reason}. The node will not get training or gauntlet jobs for now; {removal_advice}"
             yield Condition(
                 type=ConditionType.RESULTS_REJECTED,
                 severity=Severity.CRITICAL,
@@ -48,23 +48,26 @@ class UnreliableMemberTracker:
             )
 
     def unfit_nodes(self, at: float) -> Mapping[str, str]:
-        """Members that get no jobs at all for now, and why."""
+        """Return the members that get no jobs for now, each with the reason."""
         return self._unstarted.penalized_nodes(at)
 
     def reclaim_unstarted(self, state: ClusterState, named: Collection[str], at: float) -> Decision:
-        """Take back the jobs that did not start in time; `named` are those that their nodes' heartbeats list."""
+        """Take back the jobs that did not start in time. `named` are those that their nodes' heartbeats list."""
         return self._unstarted.decide(state, named, at)
 
     def drain_suspects(self, state: ClusterState, suspects: Mapping[str, str]) -> Decision:
         """Quarantine and drain the members whose games were not played by the player that they name."""
-        found = [node for node in suspects if node in state.members and node not in self._stopped]
+        new_suspects = [node for node in suspects if node in state.members and node not in self._stopped]
         self._stopped = set(suspects)
-        for node in found:
+        for node in new_suspects:
             self.quarantine.record_fault(node, f"its games failed verification: {suspects[node]}", self._clock())
-        return Decision(tuple(Drain(node=node) for node in found if not state.members[node].draining))
+        return Decision(tuple(Drain(node=node) for node in new_suspects if not state.members[node].draining))
 
     def quarantine_for_lost_nets(self, state: ClusterState, lost: Mapping[str, str], silent: Collection[str]) -> None:
-        """Quarantine members that are in contact although a net that they trained is lost; `lost` has those by game."""
+        """Quarantine the members that still respond although a net that they trained is lost.
+
+        `lost` maps games to the digests of their lost nets. `silent` names the members that do not respond.
+        """
         for game, sha256 in lost.items() - self._lost.items():
             trainer = node_that_trained_net(state, game, sha256)
             if trainer in state.members and trainer not in silent:

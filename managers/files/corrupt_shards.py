@@ -18,7 +18,10 @@ logger = logging.getLogger(__name__)
 
 
 def verify_or_set_aside(arrays: Path) -> bool:
-    """Whether a shard exists and is intact; a corrupt one is renamed. Blocks; StorageError if the disk fails."""
+    """Return whether a shard exists and is intact, and rename it if it is corrupt.
+
+    Blocks on the disk, and raises StorageError if the disk fails.
+    """
     manifest = arrays.with_suffix(MANIFEST_SUFFIX)
     if not exists(manifest):
         return False

@@ -10,25 +10,25 @@ GAMES = tuple(map(str, CONFIG_KEYS))
 
 
 def is_data_dir(path: Path) -> bool:
-    """Whether a folder belongs to a node or is a backup of one."""
+    """Return whether a folder belongs to a node or is a backup of one."""
     folder = NodeFolder(path)
     return folder.log.is_dir() or folder.fetched.is_dir()
 
 
 def list_shard_folders(data_dir: Path, game: str | None = None) -> list[Path]:
-    """The folders with the games that a node has played or fetched; StorageError if there are none."""
+    """Return the folders with the games that a node has played or fetched. Raises StorageError if there are none."""
     folder = NodeFolder(data_dir)
     paths = [path for name in GAMES for path in (folder.shards(name), folder.fetched_shards(name))]
     return _select_nonempty(data_dir, paths, game, "games")
 
 
 def list_match_folders(data_dir: Path, game: str | None = None) -> list[Path]:
-    """The folders with a node's matches; StorageError if there are none."""
+    """Return the folders with a node's matches. Raises StorageError if there are none."""
     return _select_nonempty(data_dir, list(map(NodeFolder(data_dir).results, GAMES)), game, "matches")
 
 
 def infer_game(data_dir: Path) -> str:
-    """The only game of which a node has shards; StorageError if it has none or several."""
+    """Return the only game of which a node has shards. Raises StorageError if it has none or several."""
     games = sorted({path.name for path in list_shard_folders(data_dir)})
     if len(games) > 1:
         raise StorageError(f"{data_dir} has games of {', '.join(games)}; specify which game to use")

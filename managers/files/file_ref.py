@@ -8,7 +8,7 @@ from managers.state.records.base import Digest, Game, Stem
 from managers.state.records.tokens import GuestName
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, STEM_DIGITS
 
-SIZE_MAX = 1 << 30  # of a file that can be fetched
+SIZE_MAX = 1 << 30  # size of the largest file that can be fetched, in bytes
 FileKind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed
 KINDS: tuple[FileKind, ...] = ("net", "shard", "match", "gauntlet")
 
@@ -26,14 +26,15 @@ class FileRef(BasePeerMessage):
     game: Game
     sha256: Digest
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
-    chunks: Digest  # digest over the digests of its chunks: those in which such a file is fetched
+    chunks: Digest  # digest over the digests of the chunks in which the file is fetched
     at: Annotated[int, Field(ge=0, lt=10**12)]  # unix seconds: when a shard was made, when another file arrived
     own: bool  # made here, not fetched
-    rows: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
-    games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # of a shard
-    manifest: Digest | None = None  # of a shard: the digest of its manifest, a blob of its own
-    parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()  # of a merged shard: the shards it replaces
-    guest: GuestName | None = None  # that made a shard, as far as the holder of a copy knows
+    rows: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # shards only: the number of samples
+    games: Annotated[int, Field(ge=0, lt=1 << 53)] = 0  # shards only
+    manifest: Digest | None = None  # shards only: the digest of the manifest, which is a separate blob
+    # Merged shards only: the shards that it replaces
+    parts: Annotated[tuple[Stem, ...], Field(max_length=PARTS_MAX)] = ()
+    guest: GuestName | None = None  # the guest that made the shard, as far as the holder of this copy knows
 
     @property
     def stem(self) -> str:

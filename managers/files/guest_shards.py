@@ -17,7 +17,9 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import STEM
 from ringrift_core.storage import exists, make_folder, write_atomic
 
-SHARDS_MAX = 200_000  # that are remembered, the latest; a line has 100 bytes
+SHARDS_MAX = 200_000  # how many of the latest shards are remembered; each takes a line of 100 bytes
+LINE_FIELDS = 7  # game, stem and guest, then the guest's games, samples, evaluations and time of its newest game
+GUEST_FIELD = 2
 
 
 class GuestShardLog:
@@ -32,54 +34,60 @@ class GuestShardLog:
 
     @classmethod
     def read_producers(cls, path: Path) -> dict[str, str]:
-        """The guest that made each shard, by stem. It never repairs the file, to which a node may be appending."""
+        """Return the guest that made each shard, by stem.
+
+        It never repairs the file, to which a node may be appending.
+        """
         log = cls(path)
         log._read()
-        return {stem: line.split(" ")[2] for (_, stem), line in log._lines.items()}
+        return {stem: line.split(" ")[GUEST_FIELD] for (_, stem), line in log._lines.items()}
 
     def record_producer(self, game: str, stem: str, guest: str) -> None:
-        """Remember who made a shard, without counting it; StorageError when it cannot be stored."""
+        """Remember who made a shard, without counting it. Raises StorageError if it cannot be stored."""
         with self._lock:
             self._load()
             self._append_entry(game, stem, guest, SelfplayCount(), SelfplayCount())
 
     def counts_by_guest(self, game: str) -> Mapping[str, SelfplayCount]:
-        """What each guest has made of a configuration, as far as this node counts it."""
+        """Return the games and samples of a configuration that this node has counted for each guest."""
         with self._lock:
             self._load()
             return self._counts.get(game, {}).copy()
 
     def find_producer(self, game: str, stem: str) -> str | None:
-        """The guest that made a shard; None if no guest did, as far as this node knows."""
+        """Return the guest that made a shard, or None if no guest did, as far as this node knows."""
         with self._lock:
             self._load()
             line = self._lines.get((game, stem))
-        return None if line is None else line.split(" ")[2]
+        return None if line is None else line.split(" ")[GUEST_FIELD]
 
     def record_uncounted_copy(self, ref: FileRef) -> None:
-        """Remember who made a shard that another node has read; StorageError when it cannot be stored."""
+        """Remember who made a shard that another node has read. Raises StorageError if it cannot be stored."""
         if ref.guest is not None:
             self.record_producer(ref.game, ref.stem, ref.guest)
 
     def count_guest_shard(self, ref: FileRef, guest: str, made: SelfplayCount, known: SelfplayCount) -> None:
-        """Add what a shard has to the counts of its maker; `known` are those in the state.
+        """Add a shard's counts (`made`) to its guest's totals. `known` has the guest's totals in the state.
 
-        StorageError when it cannot be stored: then it does not count.
+        Raises StorageError if the entry cannot be stored. The shard then does not count.
         """
         with self._lock:
             self._load()
             self._append_entry(ref.game, ref.stem, guest, made, known)
 
-    def _append_entry(self, game: str, stem: str, guest: str, made: SelfplayCount, known: SelfplayCount) -> None:
+    def _append_entry(
+        self, game: str, stem: str, guest: str, shard_count: SelfplayCount, state_count: SelfplayCount
+    ) -> None:
         if (game, stem) in self._lines:
             return
-        before = self._counts.get(game, {}).get(guest, SelfplayCount())
+        local_count = self._counts.get(game, {}).get(guest, SelfplayCount())
         count = SelfplayCount(
-            games=max(before.games, known.games) + made.games,
-            rows=max(before.rows, known.rows) + made.rows,
-            evaluations=max(before.evaluations, known.evaluations) + made.evaluations,
-            newest_at=max(before.newest_at, known.newest_at, made.newest_at),
+            games=max(local_count.games, state_count.games) + shard_count.games,
+            rows=max(local_count.rows, state_count.rows) + shard_count.rows,
+            evaluations=max(local_count.evaluations, state_count.evaluations) + shard_count.evaluations,
+            newest_at=max(local_count.newest_at, state_count.newest_at, shard_count.newest_at),
         )
+
         line = f"{game} {stem} {guest} {count.games} {count.rows} {count.evaluations} {count.newest_at:.0f}\n"
         make_folder(self._path.parent)
         try:
@@ -90,12 +98,13 @@ class GuestShardLog:
         self._apply_line(line)
 
     def _load(self) -> None:
-        """Read the file, the first time only; what a crash cut off is removed, and what is beyond SHARDS_MAX."""
+        """Read the file on the first call, and rewrite it without torn lines and without those beyond SHARDS_MAX."""
         if self._is_loaded:
             return
         content = self._read()
-        if content != (kept := "".join(self._lines.values())):
-            write_atomic(self._path, kept.encode())
+        valid_content = "".join(self._lines.values())
+        if content != valid_content:
+            write_atomic(self._path, valid_content.encode())
         self._is_loaded = True
 
     def _read(self) -> str:
@@ -109,7 +118,7 @@ class GuestShardLog:
 
     def _apply_line(self, line: str) -> None:
         fields = line.split(" ")
-        if not line.endswith("\n") or len(fields) != 7:
+        if not line.endswith("\n") or len(fields) != LINE_FIELDS:
             return
         game, stem, guest = fields[:3]
         if not STEM.fullmatch(stem) or not GUEST_NAME.fullmatch(guest):
@@ -118,6 +127,7 @@ class GuestShardLog:
             games, samples, evaluations, newest_at = map(int, fields[3:])
         except ValueError:
             return
+
         count = SelfplayCount(games=games, rows=samples, evaluations=evaluations, newest_at=newest_at)
         self._counts.setdefault(game, {})[guest] = count
         self._lines[game, stem] = line

@@ -12,7 +12,7 @@ from pathlib import Path
 from managers.files.file_ref import FileRef
 from ringrift_core.storage import UnreadableError, stat_if_exists
 
-SCAN_S = 1.0  # between two scans of a folder; also the coarsest clock of a file system that is expected
+SCAN_S = 1.0  # interval between scans of a folder; also the coarsest timestamp expected of a file system
 FileStamp = tuple[int, int, int]  # size, mtime_ns, inode
 
 
@@ -22,22 +22,22 @@ class ScannedFolder:
 
     folder: Path
     read: Callable[[Path], FileRef | None]  # None for a file that is invalid; may raise UnreadableError
-    suffix: str  # of the files that `read` takes
+    suffix: str  # only files with this suffix are read
     # Whether its files also need an entry in the registry, so that one may become valid without a change here.
     is_index: bool = False
     never_change: bool = False  # valid files are not even checked again
     problem: str = ""  # why the folder, which exists, cannot be listed
     read_error: str = ""  # why one of its files cannot be read; each scan tries again
     _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
-    _settled: bool = False  # listed SCAN_S after that: any later change gives it a new time
+    _settled: bool = False  # the folder was listed SCAN_S after that, so any later change gives it a new time
     _found: dict[str, tuple[FileStamp, FileRef | None]] = field(default_factory=dict)  # by file name
 
     def __iter__(self) -> Iterator[tuple[str, FileRef]]:
-        """The valid files with their names, as of the last scan."""
+        """Yield the valid files with their names, as of the last scan."""
         return ((name, ref) for name, (_, ref) in self._found.items() if ref is not None)
 
     def scan(self, now: float) -> bool:
-        """Check for changes, and return whether there are any; `now` is in monotonic seconds."""
+        """Check for changes, and return whether there are any. `now` is in monotonic seconds."""
         try:
             changed_ns = self.folder.stat().st_mtime_ns
             if changed_ns != self._changed[0]:
@@ -51,32 +51,41 @@ class ScannedFolder:
             self._changed = (-1, now)
             is_missing = isinstance(error, FileNotFoundError)
             self.problem = "" if is_missing else f"{self.folder}: cannot be listed: {error.strerror}"
+
         errors: list[str] = []
-        matching = (name for name in names if name.endswith(self.suffix))
-        found = {name: entry for name in matching if (entry := self._scan_file(name, errors))}
+        entries = {}
+        for name in names:
+            entry = self._scan_file(name, errors) if name.endswith(self.suffix) else None
+            if entry is not None:
+                entries[name] = entry
         self.read_error = errors[0] if errors else ""
         self._settled = now - self._changed[1] >= SCAN_S and not (self.is_index or self.read_error)
-        changed = found != self._found
-        self._found = found
-        return changed
+
+        has_changed = entries != self._found
+        self._found = entries
+        return has_changed
 
     def _scan_file(self, name: str, errors: list[str]) -> tuple[FileStamp, FileRef | None] | None:
-        known = self._found.get(name)
-        if self.never_change and known is not None and known[1] is not None:
-            return known
+        """Return a file's entry, or None if the file is gone or unreadable. Appends read errors to `errors`."""
+        old_entry = self._found.get(name)
+        old_stamp, old_ref = old_entry or (None, None)
+        if self.never_change and old_ref is not None:
+            return old_entry
+
+        path = self.folder / name
         try:
-            stamp = file_stamp(path := self.folder / name)
+            stamp = file_stamp(path)
             if stamp is None:
                 return None
-            if known is None or known[0] != stamp or (known[1] is None and self.is_index):
+            if stamp != old_stamp or (old_ref is None and self.is_index):
                 return stamp, self.read(path)
         except UnreadableError as error:
             errors.append(str(error))
             return None
-        return known
+        return old_entry
 
 
 def file_stamp(path: Path) -> FileStamp | None:
-    """What changes when a file does; None if it is missing, UnreadableError after any other error."""
+    """Return a file's size, time and inode, or None if it is missing. Raises UnreadableError for other errors."""
     status = stat_if_exists(path)
     return None if status is None else (status.st_size, status.st_mtime_ns, status.st_ino)

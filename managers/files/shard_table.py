@@ -31,18 +31,19 @@ from ringrift_core.selfplay import shard_manifest
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
 
-# Both keep a count short: one that takes minutes would be taken for one that hangs.
+# These two limits keep each count short, since a count that takes minutes would be reported as hanging.
 INDEXED_MAX = 1000  # shards that enter the index in one count
-WAIT_S = 10.0  # for a scan; the first one reads every manifest
-DELETE_ERROR_S = 900.0  # for which a failed deletion is reported: longer than between two attempts
-WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')  # in the file of a window
+WAIT_S = 10.0  # how long a count waits for a scan; the first scan reads every manifest
+DELETE_ERROR_S = 900.0  # how long a failed deletion is reported; longer than the time between two attempts
+# Finds the shards in a run's window.json
+WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')
 
 
 @dataclass(frozen=True, slots=True)
 class OwnShardCounts:
-    """The own shards of a configuration."""
+    """The counts of the shards that this node has played for one configuration."""
 
-    total: ShardTotals  # of those that were ever announced
+    total: ShardTotals  # sums over all shards that were ever announced
     pending: int  # shards that are not announced yet
     is_complete: bool = True  # False: further announced shards enter the index with the next count
 
@@ -62,13 +63,15 @@ class ShardTable:
         self._index = ShardIndex(folder.shard_index)
         self._own = {game: self._new_scanner(game, own=True) for game in map(str, CONFIG_KEYS)}
         self._copied = [self._new_scanner(game, own=False) for game in self._own]
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")  # those who wait for a scan take no other
+        # A separate thread, so that callers who wait for a scan do not fill the shared pool
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="shards")
         self._scanned_at: float | None = None
         self._refs: tuple[FileRef, ...] = ()
         self._by_digest: dict[str, FileRef] = {}  # also by the digests of the manifests
-        self._lock = Lock()  # for changes of `announced`
-        self._counted: dict[str, tuple[object, OwnShardCounts]] = {}  # by configuration, with what was counted
-        self._delete_error = "", 0.0  # of the latest deletion, with its monotonic time
+        self._lock = Lock()  # guards changes of `announced`
+        # The inputs and the result of each configuration's last count
+        self._counted: dict[str, tuple[object, OwnShardCounts]] = {}
+        self._delete_error = "", 0.0  # the latest deletion's error and monotonic time
         self.announced = frozenset[str]()  # names of own shards
         self.guests = GuestShardLog(folder.guest_games)
         self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
@@ -77,18 +80,18 @@ class ShardTable:
         self.missing: tuple[MissingShards, ...] = ()
 
     async def list_shards(self, *, at_once: bool = False) -> tuple[FileRef, ...]:
-        """The shards that are here, newest first; the same object until they change.
+        """Return this node's valid shards, newest first. The tuple stays the same object until they change.
 
-        They are as of a scan at most SCAN_S old, or with `at_once` a new one. Invalid shards are left out.
+        The list is at most SCAN_S old. `at_once` forces a new scan.
         """
         return await asyncio.wrap_future(self._thread.submit(self._scan, at_once=at_once))
 
     def list_shards_blocking(self) -> tuple[FileRef, ...]:
-        """As `list_shards`; blocks."""
+        """Return what `list_shards` returns, blocking the calling thread."""
         return self._thread.submit(self._scan).result()
 
     def find_path(self, sha256: str) -> Path | None:
-        """The path of a shard, or of a manifest, as of the last scan; None when it is not here."""
+        """Return the path of a shard, or of a manifest, as of the last scan, or None when it is not here."""
         ref = self._by_digest.get(sha256)
         if ref is None:
             return None
@@ -96,65 +99,81 @@ class ShardTable:
         return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{suffix}"
 
     def mark_replicated(self, stems: Iterable[str]) -> None:
-        """Let the games of own shards count, for good."""
-        new = frozenset(stems)
+        """Announce own shards, so that their games count. This is never undone."""
+        new_stems = frozenset(stems)
         with self._lock:
-            if not new <= self.announced:  # else it stays the same object, which is quick to compare
-                self.announced |= new
+            if not new_stems <= self.announced:  # else it stays the same object, which is quick to compare
+                self.announced |= new_stems
 
     def index_and_count(self, game: str, *, is_alone: bool) -> OwnShardCounts | None:
-        """Add announced shards to the index, and count it; None during a long scan. Blocks; for one thread at a time.
+        """Add a game's announced shards to the index and return its counts, or None while a long scan is running.
 
-        A node that `is_alone` announces all. StorageError or OSError when the folder or the index cannot be used.
+        A node that `is_alone` announces its shards without waiting for copies. Blocks, and is for one thread at a time.
+        Raises StorageError or OSError if the folder or the index cannot be used.
         """
         scan = self._thread.submit(self._scan, at_once=True)
         folder = self._folder.shards(game)
         if not wait([scan], WAIT_S).done:
             return None
         refs = scan.result()
-        known = self._counted.get(game)
         if self._own[game].problem:
             raise StorageError(self._own[game].problem)
-        if known is None:
+
+        if game in self._counted:
+            last_inputs, last_counts = self._counted[game]
+            if last_inputs == (refs, self.announced, is_alone):
+                return last_counts
+        else:
+            # This is the first count since the start, so only the index knows what was announced.
             self.mark_replicated(self._index.names_in(folder))
             # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
             self._folder.announced.unlink(missing_ok=True)
-        elif known[0] == (refs, self.announced, is_alone):
-            return known[1]
-        here = {ref.stem for ref in refs if ref.own and ref.game == game}
-        self.mark_replicated(here if is_alone else ())
-        announced = self.announced
-        found = self._index.scan(folder, INDEXED_MAX, here & announced)
-        counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.is_complete)
-        self._counted[game] = (refs, announced, is_alone) if found.is_complete else None, counted
-        return counted
+
+        own_stems = {ref.stem for ref in refs if ref.own and ref.game == game}
+        if is_alone:
+            self.mark_replicated(own_stems)
+        announced = self.announced  # read once, because other threads may replace it
+        index_scan = self._index.scan(folder, INDEXED_MAX, own_stems & announced)
+        total = index_scan.of(ConfigKey.parse(game))
+        counts = OwnShardCounts(total, pending=len(own_stems - announced), is_complete=index_scan.is_complete)
+
+        # An incomplete count must continue next time, even if nothing has changed.
+        inputs = (refs, announced, is_alone) if counts.is_complete else None
+        self._counted[game] = (inputs, counts)
+        return counts
 
     def delete(self, refs: Iterable[FileRef]) -> int:
-        """Delete shards, and return the number of bytes that this frees; blocks.
+        """Delete shards, and return the number of bytes that this frees.
 
-        Those in the window of a training run stay until its job has ended, because a stopped run resumes with them.
+        Blocks on the disk. Those in the window of a training run stay until its job has ended, because a stopped run
+        resumes with them.
         """
         refs = list(refs)
-        freed = 0
+        freed_bytes = 0
         errors = list[Exception]()
         try:
-            used = self._shards_in_replay_windows() if refs else set()
+            stems_in_use = self._shards_in_replay_windows() if refs else set()
         except (UnreadableError, OSError) as error:  # any shard may be in that window
-            refs, used, errors = [], set(), [error]
+            refs = []
+            stems_in_use = set()
+            errors = [error]
+
         for ref in refs:
-            if ref.stem not in used:
+            if ref.stem not in stems_in_use:
                 try:
                     remove_shard(shard_path(self._folder, ref.game, ref.stem))
-                    freed += ref.size_bytes
+                    freed_bytes += ref.size_bytes
                 except OSError as error:  # a later pass tries again
                     errors.append(error)
+
         if refs or errors:
-            self._delete_error = (f"old games cannot be deleted: {errors[0]}" if errors else ""), self._monotonic()
-        return freed
+            message = f"old games cannot be deleted: {errors[0]}" if errors else ""
+            self._delete_error = (message, self._monotonic())
+        return freed_bytes
 
     @property
     def io_errors(self) -> list[str]:
-        """What failed in the latest scan and in a recent deletion; does not read the disk."""
+        """What failed in the latest scan and in a recent deletion. Does not read the disk."""
         errors = [folder.problem or folder.read_error for folder in (*self._own.values(), *self._copied)]
         error, at = self._delete_error
         if error and self._monotonic() - at < DELETE_ERROR_S:
@@ -177,13 +196,16 @@ class ShardTable:
         is_first = self._scanned_at is None
         if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
             return self._refs
+
         folders = [*self._copied, *self._own.values()]  # the last wins: an own shard rather than a copy of it
         changed = [scanned.scan(now) for scanned in folders]
         if any(changed) or is_first:
-            found = {ref.sha256: ref for scanned in folders for _, ref in scanned}
-            self._by_digest = found | {ref.manifest: ref for ref in found.values() if ref.manifest}
-            self._refs = tuple(sorted(found.values(), key=lambda ref: ref.newest_first_key))
-        if is_first and not self._folder.shard_index.exists():  # it is lost, and old shards may have no copies any more
+            refs_by_digest = {ref.sha256: ref for scanned in folders for _, ref in scanned}
+            self._by_digest = refs_by_digest | {ref.manifest: ref for ref in refs_by_digest.values() if ref.manifest}
+            self._refs = tuple(sorted(refs_by_digest.values(), key=lambda ref: ref.newest_first_key))
+
+        # If the index is lost, announce all own shards: old ones may have no copies any more.
+        if is_first and not self._folder.shard_index.exists():
             self.mark_replicated(ref.stem for ref in self._refs if ref.own)
         self._scanned_at = self._monotonic()
         return self._refs
@@ -196,7 +218,7 @@ class ShardTable:
         return ScannedFolder(self._shard_folder(game, own=own), read, shard_manifest.MANIFEST_SUFFIX, never_change=True)
 
     def _read_manifest(self, game: str, path: Path, *, own: bool) -> FileRef | None:
-        """A shard as its manifest at `path` describes it; None when it is invalid."""
+        """Return a shard as its manifest at `path` describes it, or None when it is invalid."""
         if not shard_manifest.STEM.fullmatch(path.stem):
             return None
         try:
@@ -206,11 +228,13 @@ class ShardTable:
             raise
         except StorageError:
             return None
+
         blob = manifest.blob
         stamp = file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
         identity = manifest.stem, str(manifest.header.config_key), manifest.rules_digest
         if identity != (path.stem, game, RULES_DIGEST) or stamp is None or stamp[0] != blob.size_bytes:
             return None
+
         return FileRef(
             kind="shard",
             game=game,
@@ -228,7 +252,7 @@ class ShardTable:
 
 
 def shard_path(folder: NodeFolder, game: str, stem: str) -> Path:
-    """Where the arrays of a shard are, or belong if it is not here; blocks."""
+    """Return the path of a shard's arrays, or the path for a fetched copy if the shard is not here. Reads the disk."""
     own = folder.shards(game) / f"{stem}{shard_manifest.ARRAYS_SUFFIX}"
     return own if own.with_suffix(shard_manifest.MANIFEST_SUFFIX).exists() else folder.fetched_shards(game) / own.name
 

@@ -32,11 +32,11 @@ from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic
 
-CHECK_S = 1.0  # between two checks whether the training may continue
+CHECK_S = 1.0  # interval between checks whether the training may continue
 POLL_S = 60.0
 TRAINING_MAX_S = 86_400.0
 DAY_S = 86_400.0
-RETRY_S = 3600.0  # before another try
+RETRY_S = 3600.0  # delay before retrying a failed training
 JOB_PREFIX = f"{LOCAL_JOB_PREFIX}distillation"
 
 logger = logging.getLogger(__name__)
@@ -60,7 +60,7 @@ class LocalTrainingRunner:
 
     @asynccontextmanager
     async def reserve_job_folder(self, job: Job) -> AsyncIterator[None]:
-        """Keep the shards and the folder of a job until the block ends."""
+        """Protect a job's shards from deletion while the block runs, and remove its folder afterwards."""
         folder = self.jobs.host.folder.job(job.id)
         self.jobs.background_trainings[job.id] = job
         try:
@@ -71,9 +71,10 @@ class LocalTrainingRunner:
             await run_shielded(asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True))
 
     async def run(self, job: Job, is_wanted: Callable[[], Awaitable[bool]]) -> JobMessage | None:
-        """Run a job inside `reserve_job_folder`; RingriftError if it fails.
+        """Run a job inside `reserve_job_folder`.
 
-        Returns its `done` report, or None if it was stopped because it is no longer wanted or allowed.
+        Raises RingriftError if it fails. Returns its `done` report, or None if it was stopped because it is no longer
+        wanted or allowed.
         """
         work = asyncio.ensure_future(self._fetch_and_launch(job))
         try:
@@ -141,7 +142,10 @@ class DistillationService:
     async def train_due_nets(self, beat: Beat) -> None:
         """Train the small nets that are due, one after the other, if this node may."""
         for game in list_cluster_games(self._source.state, self._settings.current):
-            if not self._training.is_allowed or (job := await asyncio.to_thread(self._build_job_if_due, game)) is None:
+            if not self._training.is_allowed:
+                continue
+            job = await asyncio.to_thread(self._build_job_if_due, game)
+            if job is None:
                 continue
             if refusal := await self._role.acquire():
                 logger.info("cannot train a small net for %s here: %s", game, refusal)
@@ -156,8 +160,10 @@ class DistillationService:
 
     def _build_job_if_due(self, game: str) -> Job | None:
         settings = self._settings.current
-        if (size := settings.training.distilled_size) is None or game in settings.paused_games:
+        size = settings.training.distilled_size
+        if size is None or game in settings.paused_games:
             return None
+
         state = self._source.state
         now = self._clock()
         path = self._folder.distilled(game)
@@ -165,9 +171,12 @@ class DistillationService:
         champion = self._registry.production(ConfigKey.parse(game))
         if champion is None or not learner.reigns or not _is_larger_net(game, champion.arch, size):
             return None
+
+        # Train at most once a day, and only if the champion has changed since the last time.
         made_at = path.stat().st_mtime if path.exists() else 0.0
         if now - made_at < DAY_S or learner.reigns[-1].at < made_at or now - self._failed_at.get(game, 0.0) < RETRY_S:
             return None
+
         try:
             task = self._settings.derive_cached(TrainingCoordinator).distillation_task(state, game, size)
         except RulesError:  # there are too few samples
@@ -180,7 +189,7 @@ class DistillationService:
             await self._role.acquire()
             return self._role.other_holder is None
 
-        result = self._folder.distilled(job.game)
+        distilled_path = self._folder.distilled(job.game)
         async with self._training.reserve_job_folder(job):
             done = await self._training.run(job, is_wanted)
         if done is None:
@@ -188,9 +197,9 @@ class DistillationService:
             return
         outcome = parse_outcome(job, done)
         assert isinstance(outcome, TrainingOutcome), "a training ends with the outcome of one"
-        if not await asyncio.to_thread(copy_atomic, self._folder.net(outcome.candidate), result):
+        if not await asyncio.to_thread(copy_atomic, self._folder.net(outcome.candidate), distilled_path):
             raise StorageError(f"the net {outcome.candidate[:16]} is not in the registry")
-        logger.info("%s: %s is new", job.id, result)
+        logger.info("%s: %s is new", job.id, distilled_path)
 
 
 def _is_larger_net(game: str, arch: str, size: str) -> bool:

@@ -16,8 +16,8 @@ from managers.runtime.redaction import make_printable
 from ringrift_core.errors import StorageError
 
 PAGE_BYTES = 64 << 10
-LINE_CHARS_MAX = 2000  # of a line that is shown
-FIRST_LINE_BYTES = 100  # more than such a line has
+LINE_CHARS_MAX = 2000  # longer lines are cut when they are shown
+FIRST_LINE_BYTES = 100  # enough to read an OFFSET_HEADER
 OFFSET_HEADER = re.compile(rb"\[([0-9]{1,15}) bytes came before\]\n")  # first line of a file that follows a full one
 
 log = logging.getLogger(__name__)
@@ -27,18 +27,19 @@ class RotatingJobLog:
     """`<name>.log` in a folder; when it is full it becomes `<name>.log.1`, in place of the one before."""
 
     def __init__(self, path: Path, bytes_max: int) -> None:
-        """`bytes_max`: of both files together, give or take one write."""
+        """Create a log whose two files together hold at most `bytes_max`, give or take one write."""
         self._path = path
         self._part_bytes_max = bytes_max // 2
         self._lost_bytes = 0
 
     def write(self, content: bytes) -> None:
-        """Append to the log; what cannot be written is dropped, with one warning for each gap."""
+        """Append to the log. What cannot be written is dropped, with one warning for each gap."""
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             with self._path.open("ab") as file:
-                if not file.tell() and (before := self._rotated_bytes()):
-                    file.write(b"[%d bytes came before]\n" % before)
+                earlier_bytes = 0 if file.tell() else self._rotated_bytes()
+                if earlier_bytes:
+                    file.write(b"[%d bytes came before]\n" % earlier_bytes)
                 size = file.tell()
                 if self._lost_bytes:
                     gap = f"[{self._lost_bytes} bytes of output are missing here: the log could not be written]\n"
@@ -49,15 +50,16 @@ class RotatingJobLog:
                 log.warning("%s: %s; the job continues, but its log has a gap", self._path, error.strerror)
             self._lost_bytes += len(content)
             return
+
         self._lost_bytes = 0
         if size + len(content) >= self._part_bytes_max:
             with suppress(OSError):
                 self._path.replace(_rotated_path(self._path))
 
     def _rotated_bytes(self) -> int:
-        """How many bytes the log has had in full files."""
-        with ExitStack() as opened:
-            return max((part.end for part in _open_segments(self._path, opened)), default=0)
+        """Return the total size of all earlier files of this log, including those that were replaced."""
+        with ExitStack() as stack:
+            return max((part.end for part in _open_segments(self._path, stack)), default=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,43 +72,45 @@ class LogPage:
 
 
 def read_log_page(path: Path, first: int, *, is_over: bool) -> LogPage | None:
-    """About PAGE_BYTES of lines from a byte offset; None without a log. StorageError if it cannot be read.
+    """Read about PAGE_BYTES of lines from the byte offset `first`, or return None if there is no log.
 
-    The page begins at the first byte that is kept if the wanted one is no longer kept, or was never written. A last
-    line without a line break is left for the next page unless the job `is_over`.
+    If that offset was rotated away or never written, the page begins at the oldest byte that is kept. An unfinished
+    last line is left for the next page unless the job `is_over`. Raises StorageError if the log cannot be read.
     """
     try:
-        with ExitStack() as opened:
-            parts = list(_open_segments(path, opened))
+        with ExitStack() as stack:
+            parts = list(_open_segments(path, stack))
             if not parts:
                 return None
             latest = parts[-1]
             first = max(parts[0].begin, first if first <= latest.end else 0)
-            part = next((it for it in parts if first < it.end), latest)
+            part = next((segment for segment in parts if first < segment.end), latest)
             part.file.seek(first - part.begin)
             content = part.file.read(PAGE_BYTES)
     except OSError as error:
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
-    is_last = first + len(content) >= part.end  # page of this file
-    is_whole = is_last and (is_over or part is not latest)
-    whole = content if is_whole else content[: content.rfind(b"\n") + 1]
-    if not whole and len(content) == PAGE_BYTES:  # a line that is longer than a page
-        whole = content
-    return LogPage(_printable_lines(whole), first + len(whole), is_last and part is latest)
+
+    ends_file = first + len(content) >= part.end
+    is_whole = ends_file and (is_over or part is not latest)
+    whole_lines = content if is_whole else content[: content.rfind(b"\n") + 1]
+    if not whole_lines and len(content) == PAGE_BYTES:  # a line that is longer than a page
+        whole_lines = content
+    return LogPage(_printable_lines(whole_lines), first + len(whole_lines), ends_file and part is latest)
 
 
 def read_log_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) -> LogPage | None:
-    """The lines in the last bytes of a log; None without a log. StorageError if it cannot be read."""
+    """Return the lines in the last bytes of a log, or None without a log. Raises StorageError if it cannot be read."""
     content = b""
     try:
-        with ExitStack() as opened:
-            parts = list(_open_segments(path, opened))
+        with ExitStack() as stack:
+            parts = list(_open_segments(path, stack))
             for part in reversed(parts):
                 size = min(part.end - part.begin, bytes_max + 1 - len(content))
                 part.file.seek(part.end - part.begin - size)
                 content = part.file.read(size) + content
     except OSError as error:
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
+
     if len(content) > bytes_max:  # the first line is incomplete, and half a secret would not be masked
         content = content.partition(b"\n")[2] or content[-line_chars_max:].partition(b" ")[2]
     return LogPage(_printable_lines(content, line_chars_max), parts[-1].end, is_end=True) if parts else None
@@ -133,12 +137,12 @@ class _LogSegment:
     end: int
 
 
-def _open_segments(path: Path, opened: ExitStack) -> Iterator[_LogSegment]:
-    """The files of a log, the older one first. They stay open, because a full one is renamed at any time."""
+def _open_segments(path: Path, stack: ExitStack) -> Iterator[_LogSegment]:
+    """Yield the files of a log, the older one first. They stay open, because a full one is renamed at any time."""
     begin = 0
-    for each in (_rotated_path(path), path):
+    for segment_path in (_rotated_path(path), path):
         with suppress(FileNotFoundError):
-            file = opened.enter_context(each.open("rb"))
+            file = stack.enter_context(segment_path.open("rb"))
             begin = _parse_start_offset(file.readline(FIRST_LINE_BYTES)) or begin
             end = begin + os.fstat(file.fileno()).st_size
             yield _LogSegment(file, begin, end)
@@ -151,7 +155,7 @@ def _parse_start_offset(first_line: bytes) -> int:
 
 
 def _printable_lines(content: bytes, chars_max: int = LINE_CHARS_MAX) -> tuple[str, ...]:
-    """Lines for people: without control characters, which could change a terminal."""
+    """Decode log lines, and remove the control characters, which could affect a terminal."""
     raw = (line for line in content.split(b"\n") if not OFFSET_HEADER.fullmatch(line + b"\n"))
     lines = [line.decode(errors="replace").rstrip("\r").expandtabs(4)[:chars_max] for line in raw]
     if content.endswith(b"\n") or not content:

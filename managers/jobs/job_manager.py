@@ -59,14 +59,14 @@ from managers.state.records.tasks import CanaryTask, TrainingTask, effective_tas
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
-REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
+REFUSAL_MAX = 500  # length limit of the log line about a part that a gauntlet refused
 BACKOFF_DOUBLINGS_MAX = 10
 BACKOFF_MAX_S = 86_400.0
-END_S = 5.0  # for releasing jobs while the state cannot be written; else the lease's end or the next start does it
-PAUSED_STOP_S = 4.0  # for jobs to end in a pause: the owner of the machine waits, and selfplay is quick to store games
-REQUEUE_DELAY_MIN_S = 1.0  # before a canary that the machine made fail is released
-GPU_RETRY_S = 30.0  # for which a job waits for a GPU before it is requeued, so that no leader reassigns it in a loop
-FOLDERS_KEPT = 50  # of ended jobs, for inspection
+END_S = 5.0  # time to release jobs at shutdown; after that, the lease's expiry or the next start releases them
+PAUSED_STOP_S = 4.0  # time for jobs to stop while the machine's owner is waiting; selfplay saves its games quickly
+REQUEUE_DELAY_MIN_S = 1.0  # shortest delay before releasing a canary that failed because of this machine
+GPU_RETRY_S = 30.0  # how long a job waits for a GPU before it is requeued, so that it is not reassigned in a loop
+FOLDERS_KEPT = 50  # how many folders of ended jobs are kept for inspection
 OnReport = Callable[[Job, JobMessage], None]
 
 logger = logging.getLogger(__name__)
@@ -77,34 +77,34 @@ class ActiveJob:
     """A job that this node is running, or is about to start."""
 
     job: Job
-    cores: int  # granted: as many as it requests, at most those of the node
+    cores: int  # the cores that it requested, limited to those of the node
     task: asyncio.Task[None]
     fetching: asyncio.Task[None] | None = None  # fetches what it needs from other nodes, then waits for its GPUs
     child: JobProcess | None = None
     ended: bool = False  # its process has ended, and its outcome is being proposed
     stop_reason: str = ""  # why it is being stopped: it is then released, and its outcome does not count
     progress: dict[str, object] = field(default_factory=dict)  # its latest report of each kind, merged
-    estimator: ProgressEstimator | None = None  # once its process has started
-    gpus: tuple[int, ...] = ()  # the devices that each of its processes was granted: their numbers in NVML's order
-    gpu_name: str = ""  # what CUDA calls those of its first process: their UUIDs
+    estimator: ProgressEstimator | None = None  # None until its process has started
+    gpus: tuple[int, ...] = ()  # NVML indices of the GPUs that its processes were granted
+    gpu_name: str = ""  # the UUIDs of its first process's GPUs
     net_links: tuple[NetSymlink, ...] = ()  # the net of each selfplay process that can change it
     device: str = ""  # where its first process reports that its net has computed: "cpu" or a UUID; "" before that
-    parent_size: str | None = None  # of the net from which a run continues
-    trusted_network: str | None = None  # when the job began
+    parent_size: str | None = None  # size of the net from which a training run continues
+    trusted_network: str | None = None  # the value of training.trusted_network when the job began
 
     @property
     def progress_metrics(self) -> ProgressMetrics | None:
-        """Its progress; None before anything was measured."""
+        """Its progress, or None before anything was measured."""
         return None if self.estimator is None else self.estimator.gauge
 
     @property
     def gpu(self) -> int | None:
-        """The first device that it was granted; None: it computes on cores."""
+        """The index of its first GPU, or None if it computes on cores."""
         return self.gpus[0] if self.gpus else None
 
     @property
     def device_mismatch(self) -> str:
-        """Why the job computes elsewhere than on the granted device, and what to do; "" when it does not."""
+        """A warning with advice if the job is not computing on its granted device, else ""."""
         return allocator.describe_device_mismatch(self.gpu_name, self.device)
 
 
@@ -118,9 +118,11 @@ class NodeIdentity:
 
 
 def parent_net_size(job: Job, state: ClusterState) -> str | None:
-    """The size of the net from which a run continues, if the state knows it."""
+    """Return the size of the net from which a run continues, if the state knows it."""
     run = job.task if is_child_task(job.task) else effective_task(job.task)
-    net = state.learner(job.game).nets.get(run.parent or "") if isinstance(run, TrainingTask) else None
+    if not isinstance(run, TrainingTask) or run.parent is None:
+        return None
+    net = state.learner(job.game).nets.get(run.parent)
     return None if net is None else net.arch
 
 
@@ -137,7 +139,7 @@ class JobManager:
         on_report: OnReport,
         gpus: allocator.GpuAllocator,
     ) -> None:
-        """`proposer_of` returns the proposer of this session with a client name."""
+        """Create a manager without jobs. `proposer_of(client)` returns this session's proposer for a client name."""
         self._identity = identity
         self._folder = folder
         self.launcher = launcher
@@ -152,8 +154,9 @@ class JobManager:
         self.is_owner_waiting = False  # the pause is for the owner of the machine, so jobs must stop quickly
         self.selfplay_pause_reason = ""  # why no selfplay runs here, set by NoQuorumSelfplay; "" when it may run
         self._running: dict[str, ActiveJob] = {}
-        self.background_trainings: dict[str, Job] = {}  # those that are not in the state, set by LocalTrainingRunner
-        self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []  # get job, process and reason
+        self.background_trainings: dict[str, Job] = {}  # runs outside the state, set by LocalTrainingRunner
+        # Each is called with the job, the name of the failed process and the reason
+        self.failure_listeners: list[Callable[[Job, str, str], Awaitable[None]]] = []
         self._numbers = count(1)
         self._closing = False
 
@@ -164,7 +167,7 @@ class JobManager:
 
     @property
     def training_jobs(self) -> list[Job]:
-        """All training on this node; it may read any shard that was here when it was queued."""
+        """All training jobs on this node. Each may read any shard that was here when it was queued."""
         assigned = (active.job for active in self._running.values() if active.job.process_kind == "training")
         return [*assigned, *self.background_trainings.values()]
 
@@ -176,26 +179,28 @@ class JobManager:
 
     @property
     def device_mismatch(self) -> str:
-        """Which job computes elsewhere than on the device that it was granted, and what to do; "" when none does."""
-        reasons = (f"job {name}: {reason}" for name, it in self._running.items() if (reason := it.device_mismatch))
-        return next(reasons, "")
+        """A warning about the first job that is not computing on its granted device, or ""."""
+        for name, running in self._running.items():
+            if running.device_mismatch:
+                return f"job {name}: {running.device_mismatch}"
+        return ""
 
     def usage(self) -> dict[str, JobUsage]:
-        """Memory and CPU time of each job, and its silence."""
-        return {name: it.child.usage() for name, it in self._running.items() if it.child is not None}
+        """Return each job's memory, CPU time and time without activity."""
+        return {name: running.child.usage() for name, running in self._running.items() if running.child is not None}
 
     # ---- methods of the documented Python interface ----
 
     async def run_gpu_selfplay_job(self, body: Enqueue) -> CommandResult:
-        """Queue a selfplay job; its net computes on a GPU if its node has a working one, else on a core."""
+        """Queue a selfplay job. Its net computes on a GPU if its node has a working one, else on a core."""
         return await self._proposer_of("requests").propose(body)
 
     async def run_training(self, body: Enqueue) -> CommandResult:
-        """Queue a training job; on a GPU it has priority over selfplay."""
+        """Queue a training job. On a GPU it has priority over selfplay."""
         return await self._proposer_of("requests").propose(body)
 
     def cleanup_completed_jobs(self, state: ClusterState) -> tuple[str, ...]:
-        """Remove the folders of ended jobs but for the latest ones; blocks on the disk, so call it in a thread."""
+        """Remove the folders of ended jobs but for the latest ones. Blocks on the disk, so call it in a thread."""
         if not self._folder.jobs.exists():
             return ()
         jobs = {path: path.name.partition(PROCESS_SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
@@ -203,6 +208,7 @@ class JobManager:
             path for path, job in jobs.items()
             if job not in state.jobs.active and job not in self._running and not job.startswith(LOCAL_JOB_PREFIX)
         ]  # fmt: skip
+
         order = {name: number for number, name in enumerate(state.jobs.finished)}
         ended.sort(key=lambda path: order.get(jobs[path], -1))
         removed = ended[: max(0, len(ended) - FOLDERS_KEPT)]
@@ -213,13 +219,17 @@ class JobManager:
     # ---- running jobs ----
 
     def reconcile(self, state: ClusterState, group: asyncio.TaskGroup, inputs: JobInputs = NO_INPUTS) -> None:
-        """Start and stop jobs as the state says; returns at once, because tasks in `group` do the work.
+        """Start and stop jobs as the state says.
 
-        `inputs` fetches the files that the jobs need.
+        Returns at once, because tasks in `group` do the work. `inputs` fetches the files that the jobs need.
         """
-        mine = {job.id: job for job in state.jobs.on(self._identity.node) if job.session == self._identity.session}
+        assigned_jobs = {
+            job.id: job for job in state.jobs.on(self._identity.node) if job.session == self._identity.session
+        }
+
+        # Stop the jobs that may no longer run here.
         for name, running in self._running.items():
-            job = mine.get(name)
+            job = assigned_jobs.get(name)
             if self.pause_reason:
                 self._request_stop(running, self.pause_reason, group)
             elif job is None or job.fence != running.job.fence:
@@ -232,7 +242,9 @@ class JobManager:
                 self._request_stop(running, self.selfplay_pause_reason, group)
         if self._closing or state.halt is not None:
             return
-        for name, job in mine.items():
+
+        # Start the assigned jobs that are not running yet.
+        for name, job in assigned_jobs.items():
             if name not in self._running and not (self.selfplay_pause_reason and job.kind == "selfplay"):
                 cores = max(1, min(job.cores, state.members[self._identity.node].cores))
                 task = group.create_task(self._run_job(name, inputs), name=name)
@@ -241,46 +253,52 @@ class JobManager:
                 self._running[name] = ActiveJob(  # in a pause it is only released
                     job, cores, task, stop_reason=self.pause_reason, parent_size=size, trusted_network=network
                 )
-        links = [net for it in self._running.values() if not it.stop_reason for net in it.net_links]
+
+        # Let running selfplay switch to the current nets.
+        links = [net for running in self._running.values() if not running.stop_reason for net in running.net_links]
         self._net_updater.update(state, links, group, inputs)
 
     async def close(self, state: ClusterState, trouble: Callable[[], str] = lambda: "") -> None:
-        """Stop all jobs and release them; where the state cannot be written, the node's next start does that.
+        """Stop all jobs and release them.
 
-        `trouble` returns why the state cannot be written, "" when it can.
+        Where the state cannot be written, the node's next start does that. `trouble` returns why the state cannot be
+        written, "" when it can.
         """
         self._closing = True
         self._net_updater.close()
         node = self._identity.node
         session = self._identity.session
-        waiting = [it for it in state.jobs.on(node) if it.session == session and it.id not in self._running]
+        unstarted_jobs = [job for job in state.jobs.on(node) if job.session == session and job.id not in self._running]
+
         async with asyncio.TaskGroup() as group:
             for running in self._running.values():
                 self._request_stop(running, "the node is shutting down", group)
-        if tasks := {it.task for it in self._running.values()}:
+        if tasks := {running.task for running in self._running.values()}:
             for task in await self._wait_for_jobs(tasks, trouble):
                 task.cancel()
             await asyncio.wait(tasks)
+
         with suppress(StorageError, TimeoutError):
             async with asyncio.timeout(END_S):
-                for job in waiting:  # the tasks of the others have done so themselves
+                for job in unstarted_jobs:  # the tasks of running jobs have released those already
                     payload = RequeueJob(job=job.id, fence=job.fence, reason="the node is shutting down")
                     await self._proposer_of("release").propose_once(payload)
 
     async def _wait_for_jobs(
         self, tasks: set[asyncio.Task[None]], write_error: Callable[[], str]
     ) -> set[asyncio.Task[None]]:
-        """Wait for jobs to end; returns the tasks of those whose process survives, or whose end cannot be written."""
+        """Wait for the jobs' tasks, and return those that time out. The wait is short if the state is unwritable."""
         waited_s = 0.0
-        most_s = self.host.settings.jobs.stop_seconds + PROPOSE_S
-        while tasks and waited_s < (min(END_S, most_s) if write_error() else most_s):
+        timeout_s = self.host.settings.jobs.stop_seconds + PROPOSE_S
+        while tasks and waited_s < (min(END_S, timeout_s) if write_error() else timeout_s):
             _, tasks = await asyncio.wait(tasks, timeout=1.0)
             waited_s += 1.0
         return tasks
 
     def _request_stop(self, running: ActiveJob, reason: str, group: asyncio.TaskGroup) -> None:
-        if running.stop_reason and (reason != self.pause_reason or reason == running.stop_reason):
-            return  # only a pause stops it a second time, with a shorter deadline
+        is_new_pause = reason == self.pause_reason and reason != running.stop_reason
+        if running.stop_reason and not is_new_pause:
+            return  # only a pause stops a job a second time, with a shorter deadline
         running.stop_reason = reason
         if running.fetching is not None:
             running.fetching.cancel()
@@ -288,6 +306,7 @@ class JobManager:
             group.create_task(running.child.stop(self.stop_timeout_s))
 
     async def _run_job(self, name: str, inputs: JobInputs) -> None:
+        """Run one attempt of a job: get its inputs, start it, follow its reports and propose how it ended."""
         running = self._running[name]
         job = running.job
         # a new client name each time: a job that could not be released is begun again under the same fence
@@ -298,7 +317,8 @@ class JobManager:
             try:
                 if not await self._acquire_unless_stopped(running, inputs):
                     return
-                running.child = child = await self._start_job_processes(running)
+                child = await self._start_job_processes(running)
+                running.child = child
             except GamesLostError as error:
                 await self._propose_failure(proposer, job, str(error), available=error.available)
                 return
@@ -310,10 +330,12 @@ class JobManager:
             except (RingriftError, ValidationError) as error:  # the job itself is invalid
                 await self._propose_failure(proposer, job, str(error), retry=False)
                 return
+
             if running.stop_reason:  # while it was starting
                 await child.stop(self.stop_timeout_s)
             elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(MarkJobStarted(job=name, fence=job.fence))
+
             done = await self._read_reports(running, child, proposer)
             job_exit = await child.wait()
             running.ended = True
@@ -329,7 +351,10 @@ class JobManager:
             self._running.pop(name, None)
 
     async def _acquire_unless_stopped(self, running: ActiveJob, inputs: JobInputs) -> bool:
-        """Get the job's files and GPUs; False if it is stopped meanwhile, LaunchError if that fails."""
+        """Fetch a job's files and acquire its GPUs. Return False if the job is stopped meanwhile.
+
+        Raises LaunchError if the job cannot get them.
+        """
         if is_child_task(running.job.task) and self.host.settings.training.machines == 1:
             raise LaunchError("training.machines is 1 on this node")
         running.fetching = asyncio.ensure_future(self._acquire_files_and_gpus(running, inputs))
@@ -345,8 +370,10 @@ class JobManager:
 
     async def _acquire_files_and_gpus(self, running: ActiveJob, inputs: JobInputs) -> None:
         job = running.job
-        waited_s = 0.0
         await inputs.fetch(job)
+
+        # Selfplay gets its GPUs later, process by process.
+        waited_s = 0.0
         while job.kind != "selfplay" and not await self.gpus.acquire(job.id, job.task, running.parent_size):
             if is_child_task(job.task) and self.gpus.devices():  # on cores it would be too slow to be of use
                 raise LaunchError("no GPU is available")
@@ -381,14 +408,18 @@ class JobManager:
         return children[0] if len(children) == 1 else MultiprocessSelfplayJob(children, self.stop_timeout_s)
 
     async def _start_process(self, running: ActiveJob, process: Job) -> JobProcess:
-        child = await (self.start_selfplay_process if process.kind == "selfplay" else self._launch_process)(process)
+        if process.kind == "selfplay":
+            child = await self.start_selfplay_process(process)
+        else:
+            child = await self._launch_process(process)
         if (link := initial_net_symlink(process, self._folder)) is not None:
             running.net_links += (link,)
         return child
 
     async def start_selfplay_process(self, process: Job) -> JobProcess:
-        """Start one selfplay process, perhaps on standby; call `release_gpus` when it has ended or failed to start."""
-        if uses_gpu(process.task) and (devices := self.gpus.devices()):
+        """Start one selfplay process, perhaps on standby. Call `release_gpus` when it has ended or failed to start."""
+        devices = self.gpus.devices() if uses_gpu(process.task) else ()
+        if devices:
             if is_open_ended(process) and not self.host.settings.uses_slurm:
                 gpu = allocator.cuda_device_id(devices[0])  # a placeholder: the pool chooses the GPU
                 request = await self.host.prepare_launch_request(process, process.cores, gpu)
@@ -403,14 +434,16 @@ class JobManager:
 
     async def _launch_process(self, process: Job) -> JobProcess:
         gpus = allocator.cuda_visible_devices(self.gpus.granted_gpus(process.id))
-        return await self.launcher.start(await self.host.prepare_launch_request(process, process.cores, gpus))
+        request = await self.host.prepare_launch_request(process, process.cores, gpus)
+        return await self.launcher.start(request)
 
     def _record_granted_gpus(self, running: ActiveJob) -> None:
-        """Record which GPUs a job has now; those of selfplay change while it runs."""
+        """Record which GPUs a job has now. Those of selfplay change while it runs."""
         processes = split_into_processes(running.job, running.cores)
         running.gpus = tuple(gpu.index for process in processes for gpu in self.gpus.granted_gpus(process.id))
-        if (name := allocator.cuda_visible_devices(self.gpus.granted_gpus(running.job.id))) != running.gpu_name:
-            running.gpu_name = name
+        gpu_name = allocator.cuda_visible_devices(self.gpus.granted_gpus(running.job.id))
+        if gpu_name != running.gpu_name:
+            running.gpu_name = gpu_name
             running.device = ""
 
     def _release_job_gpus(self, running: ActiveJob) -> None:
@@ -418,15 +451,19 @@ class JobManager:
             self.release_gpus(process.id)
 
     async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
-        """Handle the job's reports until its output ends; returns the last `done` report, if one came."""
+        """Handle the job's reports until its output ends, and return the last `done` report, if one came."""
         done: JobMessage | None = None
         job = running.job
-        began = time.monotonic()
-        running.estimator = estimator = ProgressEstimator(effective_task(job.task))
-        is_starting = job.kind == "helper"  # its run sends rounds once it is running, so it must be ready by then
+        started_at = time.monotonic()
+        estimator = ProgressEstimator(effective_task(job.task))
+        running.estimator = estimator
+        # A helper counts as started only once it is ready, because its run then begins to send rounds
+        is_starting = job.kind == "helper"
         async for report in child.reports():
             running.progress.update(report)
-            estimator.record_report(report, time.monotonic() - began)
+            estimator.record_report(report, time.monotonic() - started_at)
+
+            # Track where the job computes. A job that needs a GPU is requeued if it has fallen back to the CPU.
             process = str(report[PROCESS_KEY]) if isinstance(child, MultiprocessSelfplayJob) else job.id
             if process == job.id:
                 self._record_granted_gpus(running)
@@ -436,6 +473,7 @@ class JobManager:
             if is_on_cpu and running.gpus and job.kind != "gauntlet" and self.gpus.must_wait_for_gpu(job.task):
                 self._requeue_for_gpu(running)
                 await child.stop(self.stop_timeout_s)
+
             if report.get("event") == "done":
                 done = report
             elif report.get("event") == "qualified" and not running.stop_reason:
@@ -466,6 +504,7 @@ class JobManager:
     async def _propose_outcome(
         self, running: ActiveJob, job_exit: JobExit, done: JobMessage | None, proposer: Proposer
     ) -> None:
+        """Propose that an ended job has completed or failed. A stopped job is requeued by `_run_job` instead."""
         job = running.job
         if running.stop_reason:
             return
@@ -479,16 +518,23 @@ class JobManager:
             if not result.accepted:
                 await self._propose_failure(proposer, job, f"its completion was refused: {result.reason}", retry=False)
             return
+
         reason = job_exit.error or f"the job ended ({job_exit.cause.value}) without a result"
         machine_fault = job_exit.cause is ExitCause.KILLED or running.progress.get("event") == "device_failed"
         cause: ReportedCause | None = JobEndCause.OUT_OF_MEMORY if job_exit.out_of_memory else None
-        fail = self._fail_job_or_release_canary if machine_fault else self._propose_failure
-        await fail(proposer, job, reason, cause)
+        if machine_fault:
+            await self._fail_job_or_release_canary(proposer, job, reason, cause)
+        else:
+            await self._propose_failure(proposer, job, reason, cause)
 
     async def _fail_job_or_release_canary(
         self, proposer: Proposer, job: Job, reason: str, cause: ReportedCause | None
     ) -> None:
-        """Fail the job; a canary is released after a pause instead, as its failure would count against the champion."""
+        """Handle a failure that the machine has caused.
+
+        The job fails, unless it is a canary. A canary's failure would count against the champion, so it is requeued
+        after a delay.
+        """
         if not isinstance(job.task, CanaryTask):
             await self._propose_failure(proposer, job, reason, cause)
             return

@@ -14,11 +14,11 @@ from managers.state.records.jobs import JobTable
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, exists, make_folder, read_bounded, write_atomic
 
-UPLOAD_BYTES_MAX = 48 << 10  # of a tail as JSON
+UPLOAD_BYTES_MAX = 48 << 10  # size limit of a tail as JSON
 LINES_MAX = 200
 FILES_MAX = 2000
-ATTEMPTS_MAX = 8  # tails of one job that are returned, the latest
-REWRITE_MIN_S = 2.0  # between two writes for one attempt, however often its node sends
+ATTEMPTS_MAX = 8  # how many of a job's latest tails are returned
+REWRITE_MIN_S = 2.0  # shortest interval between writes for one attempt, however often its node sends
 
 logger = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ class LogTail(LogTailUpload):
     """The saved end of the log of one attempt."""
 
     version: Literal[1] = 1
-    node: Line  # that ran the attempt
+    node: Line  # the node that ran the attempt
     saved_at: Time
 
 
@@ -57,11 +57,11 @@ class LogTailStore:
         self._lock = threading.Lock()
 
     def contains(self, key: LogTailKey) -> bool:
-        """Whether a tail of this attempt is stored."""
+        """Return whether a tail of this attempt is stored."""
         return exists(self._path(key))
 
     def save(self, job: str, tail: LogTail, jobs: JobTable) -> None:
-        """Store a tail in place of an earlier one of its attempt; that of a failure is final."""
+        """Store a tail, replacing an earlier one of the same attempt. The tail of a failure is never replaced."""
         key = LogTailKey(job, tail.fence, tail.node)
         with self._lock:
             stored = self._read(key) if self.contains(key) else None
@@ -75,13 +75,13 @@ class LogTailStore:
             write_atomic(self._path(key), tail.model_dump_json().encode())
 
     def load(self, job: str) -> list[LogTail]:
-        """The tails of a job's latest attempts, the oldest first."""
+        """Return the tails of a job's latest attempts, the oldest first."""
         with self._lock:
             keys = sorted(key for key in self._list_keys() if key.job == job)[-ATTEMPTS_MAX:]
             return [tail for key in keys if (tail := self._read(key)) is not None]
 
     def _evict_if_full(self, jobs: JobTable) -> None:
-        """Evict one file. Healthy jobs go first; a node in a crash loop displaces only its own failures."""
+        """Evict one file. Healthy jobs go first. A node in a crash loop displaces only its own failures."""
         keys = self._list_keys()
         if len(keys) < self._files_max:
             return

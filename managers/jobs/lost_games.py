@@ -7,7 +7,7 @@ from managers.state.records.learners import SelfplayCount
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
-FIRST_RUN_SHARE = 0.9  # of its samples, without which the first run does not start
+FIRST_RUN_SHARE = 0.9  # share of its samples that the first run needs in order to start
 LATER_RUN_SHARE = 0.5  # lower, because rented machines come and go, and the next run follows soon
 
 
@@ -23,7 +23,7 @@ class GamesLostError(LaunchError):
 
 
 def min_samples_to_start(state: ClusterState, job: Job) -> int:
-    """The fewest samples with which a job may start; 0 if a loss could not be recorded for it."""
+    """Return the fewest samples with which a job may start, or 0 if the state could not record lost games for it."""
     task = job.task
     learner = state.learner(job.game)
     if state.schema_version < 2 or not isinstance(task, TrainingTask) or job.id not in state.jobs.active:

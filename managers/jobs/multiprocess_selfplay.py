@@ -17,7 +17,7 @@ SUMMED_EVENTS = frozenset({"progress", "done"})  # reports whose numbers are add
 
 
 def split_into_processes(job: Job, cores: int) -> list[Job]:
-    """What each process of a job runs on a node that grants it this many cores; the first has the name of the job."""
+    """Return one copy of a job for each of its processes, given its cores. The first keeps the job's name."""
     if process_count(job) == 1:
         return [job.model_copy(update={"cores": cores})]
     names = [job.id, *(f"{job.id}{PROCESS_SEPARATOR}{number}" for number in range(2, cores + 1))]
@@ -28,11 +28,11 @@ class MultiprocessSelfplayJob:
     """One JobProcess that consists of several processes."""
 
     def __init__(self, children: Sequence[JobProcess], grace_s: float) -> None:
-        """`grace_s` is how long the others may take to end after the first has."""
+        """Combine running processes. Once one has ended, the others get `grace_s` to end."""
         self._children = tuple(children)
         self._grace_s = grace_s
         self._first_ended: JobProcess | None = None
-        self._totals: dict[str, JobMessage] = {}  # the latest of each process
+        self._totals: dict[str, JobMessage] = {}  # each process's latest report with totals
 
     @property
     def name(self) -> str:
@@ -50,49 +50,52 @@ class MultiprocessSelfplayJob:
         return self._first_ended or self._children[0]
 
     async def reports(self) -> AsyncIterator[JobMessage]:
-        """Yield the reports of all processes as they come, with the totals of the whole team."""
+        """Yield the reports of all processes as they come, with their counts summed over all processes."""
         streams = {child: child.reports() for child in self._children}
-        reading = {asyncio.ensure_future(anext(stream, None)): child for child, stream in streams.items()}
-        stopping = list[asyncio.Future[None]]()
+        pending_reads = {asyncio.ensure_future(anext(stream, None)): child for child, stream in streams.items()}
+        stop_tasks = list[asyncio.Future[None]]()
         try:
-            while reading:
-                done, _ = await asyncio.wait(reading, return_when=asyncio.FIRST_COMPLETED)
+            while pending_reads:
+                done, _ = await asyncio.wait(pending_reads, return_when=asyncio.FIRST_COMPLETED)
                 for read in done:
-                    child, report = reading.pop(read), read.result()
+                    child = pending_reads.pop(read)
+                    report = read.result()
                     if report is not None:
-                        reading[asyncio.ensure_future(anext(streams[child], None))] = child
+                        pending_reads[asyncio.ensure_future(anext(streams[child], None))] = child
                         yield self._with_summed_totals(child, report)
                     elif self._first_ended is None:
                         self._first_ended = child
-                        stopping.append(asyncio.ensure_future(self.stop(self._grace_s)))
-            await asyncio.gather(*stopping)
+                        stop_tasks.append(asyncio.ensure_future(self.stop(self._grace_s)))
+            await asyncio.gather(*stop_tasks)
         finally:
-            for read in reading:
+            for read in pending_reads:
                 read.cancel()
-            for stop in stopping:
+            for stop in stop_tasks:
                 stop.cancel()
 
     async def wait(self) -> JobExit:
-        """Wait until all processes have ended; return how the first of them ended, with the CPU time of all."""
+        """Wait until all processes have ended, and return how the first of them ended, with the CPU time of all."""
         exits = await asyncio.gather(*(child.wait() for child in self._children))
         first = exits[self._children.index(self.first_ended)]
-        return replace(first, cpu_s=sum(it.cpu_s for it in exits))
+        return replace(first, cpu_s=sum(job_exit.cpu_s for job_exit in exits))
 
     async def stop(self, grace_s: float) -> None:
         """Stop all processes at the same time."""
         await asyncio.gather(*(child.stop(grace_s) for child in self._children))
 
     def usage(self) -> JobUsage:
-        """The memory and CPU time of all processes, and the longest silence."""
+        """Return the memory and CPU time of all processes, and the longest silence."""
         usages = [child.usage() for child in self._children]
-        rss_bytes = sum(it.rss_bytes for it in usages)
-        cpu_s = sum(it.cpu_s for it in usages)
-        return JobUsage(rss_bytes, cpu_s, max(it.silent_s for it in usages))
+        rss_bytes = sum(usage.rss_bytes for usage in usages)
+        cpu_s = sum(usage.cpu_s for usage in usages)
+        return JobUsage(rss_bytes, cpu_s, max(usage.silent_s for usage in usages))
 
     def _with_summed_totals(self, child: JobProcess, report: JobMessage) -> JobMessage:
         sums: JobMessage = {}
         if report.get("event") in SUMMED_EVENTS:
             self._totals[child.name] = report
-            for key in (key for key, value in report.items() if type(value) is int):
-                sums[key] = sum(value for it in self._totals.values() if type(value := it.get(key)) is int)
+            count_keys = [key for key, value in report.items() if type(value) is int]
+            for key in count_keys:
+                values = [latest_report.get(key) for latest_report in self._totals.values()]
+                sums[key] = sum(value for value in values if type(value) is int)
         return {**report, **sums, PROCESS_KEY: child.name}

@@ -20,8 +20,8 @@ from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMP_PREFIX
 
 LINK_FILE = "player.pth"  # in the folder of a job
-FETCH_S = 600.0  # for one net
-RETRY_S = 60.0  # after a net that could not be fetched
+FETCH_S = 600.0  # timeout for fetching one net
+RETRY_S = 60.0  # delay before retrying a net that could not be fetched
 
 logger = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ class NetSymlink:
 
 
 def initial_net_symlink(job: Job, folder: NodeFolder) -> NetSymlink | None:
-    """The net that a job starts with, if it can switch nets while it runs: open-ended selfplay by a net."""
+    """Return the link to a job's first net, or None. Only open-ended selfplay with a net can switch nets."""
     task = job.task
     if not isinstance(task, SelfplayTask) or task.games or task.model in NET_FREE_EVALUATORS:
         return None
@@ -44,7 +44,7 @@ def initial_net_symlink(job: Job, folder: NodeFolder) -> NetSymlink | None:
 
 
 def repoint_symlink(link: Path, net: Path) -> None:
-    """Atomically point a link at a net's file; StorageError if the file is missing or linking fails."""
+    """Atomically point a link at a net's file. Raises StorageError if the file is missing or linking fails."""
     staging = link.with_name(f"{TEMP_PREFIX}{link.name}-{secrets.token_hex(4)}")
     try:
         net.stat()
@@ -65,14 +65,19 @@ class SelfplayNetUpdater:
     def update(
         self, state: ClusterState, links: Collection[NetSymlink], group: asyncio.TaskGroup, inputs: JobInputs
     ) -> None:
-        """Begin to give running jobs the nets that are current now; returns at once."""
+        """Begin to give running jobs the nets that are current now. Returns at once."""
         now = asyncio.get_running_loop().time()
-        for game in {it.game for it in links}:
+        for game in {link.game for link in links}:
             net = state.learner(game).player
-            behind = [it for it in links if it.game == game and it.net != net]
-            failed, retry_at = self._failed.get(game, ("", 0.0))
-            if net is not None and behind and game not in self._tasks and (net != failed or now >= retry_at):
-                relink = self._fetch_and_relink(game, net, behind, inputs)
+            outdated_links = [link for link in links if link.game == game and link.net != net]
+            failed_net, retry_at = self._failed.get(game, ("", 0.0))
+            if (
+                net is not None
+                and outdated_links
+                and game not in self._tasks
+                and (net != failed_net or now >= retry_at)
+            ):
+                relink = self._fetch_and_relink(game, net, outdated_links, inputs)
                 self._tasks[game] = group.create_task(relink, name=f"next net of {game}")
 
     def close(self) -> None:
@@ -80,16 +85,17 @@ class SelfplayNetUpdater:
         for task in self._tasks.values():
             task.cancel()
 
-    async def _fetch_and_relink(self, game: str, net: str, to: Collection[NetSymlink], inputs: JobInputs) -> None:
+    async def _fetch_and_relink(self, game: str, net: str, links: Collection[NetSymlink], inputs: JobInputs) -> None:
         try:
             async with asyncio.timeout(FETCH_S):
                 await inputs.fetch_net(game, net)
-            for entry in to:
+            for entry in links:
                 await asyncio.to_thread(repoint_symlink, entry.link, self._folder.net(net))
                 entry.net = net
             self._failed.pop(game, None)
         except (RingriftError, TimeoutError) as error:
-            if self._failed.get(game, ("",))[0] != net:
+            last_failed_net, _ = self._failed.get(game, ("", 0.0))
+            if last_failed_net != net:
                 reason = str(error) or f"it did not arrive within {FETCH_S:g} s"
                 logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], reason)
             self._failed[game] = (net, asyncio.get_running_loop().time() + RETRY_S)

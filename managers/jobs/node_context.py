@@ -21,7 +21,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
-PROCESSES_PER_GPU = 4  # of a training run; selfplay that waits for the same GPU leaves them its cores
+PROCESSES_PER_GPU = 4  # how many a training run uses; selfplay that waits for the same GPU leaves them its cores
 LOCAL_JOB_PREFIX = "own-"  # jobs not in the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
 
 
@@ -43,7 +43,7 @@ class JobNodeContext:
 
     @property
     def trusted_network(self) -> str | None:
-        """The network in which this node's jobs may use torch.distributed; None if they may not."""
+        """The network in which this node's jobs may use torch.distributed, or None if they may not."""
         settings = self.settings
         is_excluded = self.is_guest or settings.uses_slurm or settings.training.machines == 1
         return None if is_excluded else settings.training.trusted_network
@@ -56,19 +56,22 @@ class JobNodeContext:
         return () if member is None else member.hosts
 
     async def prepare_launch_request(self, job: Job, cores: int, gpus: str = "") -> LaunchRequest:
-        """Make the folders of a job and return its launch request; StorageError when they cannot be made."""
+        """Make the folders of a job and return its launch request. Raises StorageError if they cannot be made."""
         folder = self.folder
         settings = self.settings
         devices = len(gpus.split(",")) if gpus else 0
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
+
+        # Add the options that depend on this node and on the kind of job.
         if isinstance(spec, GauntletSpec):
             state = self.live_settings.state
             spec = await self.gauntlets.adapt_spec(job, spec, SCHEMA_NEWEST if state is None else state.schema_version)
-        if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
-            spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
+        if isinstance(spec, SelfplaySpec | GauntletSpec):
+            bytes_max = recorded_bytes_max(settings)
+            if bytes_max:
+                spec = spec.model_copy(update={"record": GameRecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         kind = job.process_kind
-        game = job.game
         memory = await asyncio.to_thread(job_memory_budget, kind, cores, settings, max(1, devices), on_gpu=devices > 0)
         if isinstance(spec, SelfplaySpec):
             options = shard_writing_options(self.live_settings, folder, job, is_guest=self.is_guest)
@@ -80,14 +83,20 @@ class JobNodeContext:
                 ddp_group_options, job, folder, network, only_if_faster=is_auto, preferred=self.published_hosts
             )
             spec = spec.model_copy(update=options)
+
+        game = job.game
         folders = folder.shards(game), folder.fetched_shards(game), folder.results(game), folder.job(job.id)
         leases = folder.gpu_leases if gpus and not settings.uses_slurm else None  # Slurm allocates GPUs itself
         for path in filter(None, (*folders, leases)):
             await asyncio.to_thread(make_folder, path)
-        if isinstance(spec, SelfplaySpec) and (link := initial_net_symlink(job, folder)) is not None:
+
+        # Selfplay reads its net through a link, so that the node can switch nets while it runs.
+        link = initial_net_symlink(job, folder)
+        if link is not None:
             with suppress(StorageError):  # on a disk without links it plays with this net until it ends
                 await asyncio.to_thread(repoint_symlink, link.link, folder.net(link.net))
                 spec = spec.model_copy(update={"model": str(link.link)})
+
         return LaunchRequest(
             name=job.id,
             fence=job.fence,
@@ -101,7 +110,7 @@ class JobNodeContext:
         )
 
     def thread_count(self, job: Job, cores: int, devices: int) -> int:
-        """How many threads or processes a job may use for computing."""
+        """Return how many threads or processes a job may use for computing."""
         training = self.settings.training
         if devices and job.process_kind == "training" and training.threads is None:
             return max(cores, devices * PROCESSES_PER_GPU)
@@ -109,5 +118,8 @@ class JobNodeContext:
 
 
 def is_bootstrap_training(job: Job) -> bool:
-    """Whether a job trains the first net of a configuration; it may use more threads, because selfplay is paused."""
+    """Return whether a job trains the first net of a configuration.
+
+    It may use more threads, because selfplay is paused.
+    """
     return isinstance(job.task, TrainingTask) and job.task.parent is None and not job.id.startswith(LOCAL_JOB_PREFIX)

@@ -26,12 +26,12 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError
 
-START_DELAY_S = 10.0  # before it begins: an election takes 2 s, the start of a node 5 s
-OFFLINE_MAX_S = 6 * 3600.0  # without a writable state, before it ends
-RETRY_S = 60.0  # after a process that failed, before another one is started
+START_DELAY_S = 10.0  # delay before this selfplay begins; an election takes 2 s, and the start of a node 5 s
+OFFLINE_MAX_S = 6 * 3600.0  # all selfplay ends once the state has been unwritable for this long
+RETRY_S = 60.0  # delay between a failed process and the next start
 # Followed by node, session and number: a job's name seeds its games, and so must be unique.
 JOB_PREFIX = f"{LOCAL_JOB_PREFIX}selfplay"
-ENDED_S = 5.0  # to remove the folders of processes that have ended
+ENDED_S = 5.0  # how long `close` waits for the folders of ended processes to be removed
 TOO_LONG = "the cluster state has not been saved for six hours, so this node's nets are too old to keep playing"
 
 logger = logging.getLogger(__name__)
@@ -71,49 +71,62 @@ class NoQuorumSelfplay:
         return self._processes
 
     async def start_or_stop_processes(self, state: ClusterState, write_error: str, group: asyncio.TaskGroup) -> None:
-        """Start or stop processes as needed; `write_error` is why the state cannot be written, "" when it can."""
+        """Start or stop processes as needed. `write_error` is why the state cannot be written, "" when it can."""
         if not self._swept:
             await asyncio.to_thread(self._remove_stale_folders)
             self._swept = True
         now = self._monotonic()
-        self._since_s = None if not write_error else now if self._since_s is None else self._since_s
-        silent_s = 0.0 if self._since_s is None else now - self._since_s
-        self._jobs.selfplay_pause_reason = TOO_LONG if silent_s >= OFFLINE_MAX_S else ""
-        if not START_DELAY_S <= silent_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit_message:
+        if not write_error:
+            self._since_s = None
+        elif self._since_s is None:
+            self._since_s = now
+        offline_s = 0.0 if self._since_s is None else now - self._since_s
+        self._jobs.selfplay_pause_reason = TOO_LONG if offline_s >= OFFLINE_MAX_S else ""
+
+        if not START_DELAY_S <= offline_s < OFFLINE_MAX_S or state.halt is not None or self._machine.unfit_message:
             await self._stop_processes()
-        elif (task := self._task_for_free_core(state)) is not None and now - self._failed_s >= RETRY_S:
-            await self._start_process(await asyncio.to_thread(self._with_current_net, task, state), group)
-        playing = [(it.job.game, format_progress("selfplay", it.report)) for it in self._processes.values()]
+        else:
+            task = self._task_for_free_core(state)
+            if task is not None and now - self._failed_s >= RETRY_S:
+                task = await asyncio.to_thread(self._with_current_net, task, state)
+                await self._start_process(task, group)
+
+        progress = [
+            (process.job.game, format_progress("selfplay", process.report)) for process in self._processes.values()
+        ]
         self.waits = tuple(
-            wait_condition(game, "selfplay", f"playing independently ({text}): {write_error}") for game, text in playing
+            wait_condition(game, "selfplay", f"playing independently ({text}): {write_error}")
+            for game, text in progress
         )
 
     async def close(self) -> None:
-        """Stop all processes; waits at most ENDED_S for their folders to be removed."""
-        tasks = [it.task for it in self._processes.values() if it.task is not None]
+        """Stop all processes. Waits at most ENDED_S for their folders to be removed."""
+        tasks = [process.task for process in self._processes.values() if process.task is not None]
         await self._stop_processes()
         if tasks:
-            _, late = await asyncio.wait(tasks, timeout=ENDED_S)
-            for task in late:
+            _, late_tasks = await asyncio.wait(tasks, timeout=ENDED_S)
+            for task in late_tasks:
                 task.cancel()
 
     async def _stop_processes(self) -> None:
-        """Stop all processes; their games are on the disk afterwards."""
-        await asyncio.gather(*(it.child.stop(self._jobs.stop_timeout_s) for it in tuple(self._processes.values())))
+        """Stop all processes. Their games are on the disk afterwards."""
+        await asyncio.gather(
+            *(process.child.stop(self._jobs.stop_timeout_s) for process in tuple(self._processes.values()))
+        )
 
     def _task_for_free_core(self, state: ClusterState) -> SelfplayTask | None:
-        """The selfplay to continue, if a core is free for another process; else None."""
+        """Return the selfplay task to continue, or None if there is none or no core is free."""
         member = state.members.get(self._host.node)
         if member is None or member.draining:
             return None
-        busy = sum(it.cores for it in self._jobs.running.values() if not it.ended)
-        task = latest_selfplay_task(state, member.node) if busy + len(self._processes) < member.cores else None
+        busy_cores = sum(running.cores for running in self._jobs.running.values() if not running.ended)
+        task = latest_selfplay_task(state, member.node) if busy_cores + len(self._processes) < member.cores else None
         if task is None or state.settings is None:  # without cluster settings, only the leader knows the games
             return task
         return task if task.game in self._host.settings.active_games else None
 
     def _with_current_net(self, task: SelfplayTask, state: ClusterState) -> SelfplayTask:
-        """The task with the net that its job has changed to since; with its own where the file of that is not here."""
+        """Switch a task to its game's current net, if it uses a net and this node has the current one."""
         net = state.learner(task.game).player
         if net is None or task.model in NET_FREE_EVALUATORS or not self._host.folder.net(net).exists():
             return task
@@ -128,10 +141,12 @@ class NoQuorumSelfplay:
             self._jobs.release_gpus(name)
             self._record_failure(name, str(error))
             return
+
         game = task.game
         net = task.model[:16]
         logger.warning("%s: continuing selfplay of %s with %s until the cluster can assign jobs again", name, game, net)
-        process = self._processes[name] = NoQuorumSelfplayProcess(job, child)
+        process = NoQuorumSelfplayProcess(job, child)
+        self._processes[name] = process
         process.task = group.create_task(self._monitor_process(process), name=name)
 
     async def _monitor_process(self, process: NoQuorumSelfplayProcess) -> None:
@@ -162,7 +177,7 @@ class NoQuorumSelfplay:
 
 
 def latest_selfplay_task(state: ClusterState, node: str) -> SelfplayTask | None:
-    """The latest selfplay task of a node in the state; None when there is none."""
+    """Return the latest selfplay task of a node in the state, or None when there is none."""
     for job in (*reversed(state.jobs.active.values()), *reversed(state.jobs.finished.values())):
         if job.node == node and isinstance(job.task, SelfplayTask):
             return job.task

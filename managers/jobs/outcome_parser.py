@@ -22,7 +22,7 @@ from ringrift_core.storage import move_atomic
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
-RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
+RATINGS_MAX = int(BOUNDS["ratings"])  # an outcome keeps the ratings of this many of the strongest agents
 Report = Mapping[str, object]
 Record = TypeVar("Record", bound=BaseModel)
 
@@ -30,7 +30,10 @@ logger = logging.getLogger(__name__)
 
 
 async def build_complete_command(job: Job, done: Report, folder: NodeFolder, schema: int = SCHEMA_NEWEST) -> Complete:
-    """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
+    """Build the command that completes a job, from its last report and the files in its folder.
+
+    Raises InvariantError if the report is malformed, and StorageError if a net is missing.
+    """
     outcome = fit_to_schema(parse_outcome(job, done), schema)
     curve: LossCurve = ()
     if job.kind == "rival":
@@ -42,7 +45,10 @@ async def build_complete_command(job: Job, done: Report, folder: NodeFolder, sch
 
 
 def fit_to_schema(outcome: tasks.JobOutcome, schema: int) -> tasks.JobOutcome:
-    """An outcome without what a schema cannot store, and without the old scale's ratings once it has the ladder."""
+    """Drop the parts of an outcome that a state schema cannot store.
+
+    A schema with the rating ladder gets no ratings on the old scale.
+    """
     if schema >= RatingTask.SINCE and isinstance(outcome, tasks.GauntletOutcome | tasks.CanaryOutcome):
         return outcome.model_copy(update={"ratings": ()})
     if isinstance(outcome, tasks.GauntletOutcome):
@@ -51,7 +57,7 @@ def fit_to_schema(outcome: tasks.JobOutcome, schema: int) -> tasks.JobOutcome:
 
 
 def _read_loss_curve(run_folder: Path) -> LossCurve:
-    """A net is worth more than its curve, so an unreadable metrics file does not fail the job."""
+    """Read a run's losses. An unreadable file gives an empty curve, since the net matters more than its curve."""
     try:
         return tuple(
             LossSample.model_validate(
@@ -66,7 +72,7 @@ def _read_loss_curve(run_folder: Path) -> LossCurve:
 
 
 def parse_outcome(job: Job, done: Report) -> tasks.JobOutcome:
-    """The outcome in a `done` report; InvariantError when the report is malformed."""
+    """Return the outcome in a `done` report. Raises InvariantError if the report is malformed."""
     try:
         return _build_outcome(job, dict(done))
     except (ValidationError, LookupError, TypeError, ValueError) as error:
@@ -95,7 +101,7 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
         case tasks.TrialTask():
             return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
         case tasks.CanaryTask():
-            blocks = [_parse_record(it, tasks.CanaryBlocks) for it in _require_dicts(done["blocks"])]
+            blocks = [_parse_record(entry, tasks.CanaryBlocks) for entry in _require_dicts(done["blocks"])]
             return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_anchored_ratings(done)})
 
 
@@ -107,7 +113,8 @@ def _parse_gauntlet(done: dict[str, object]) -> tasks.GauntletOutcome:
 
     # A net that fails against a baseline has met the champion only in the qualification.
     shares: list[object] = [matchup.share for matchup in matchups if matchup.opponent == "champion"]
-    if isinstance(qualification := done.get("qualification"), dict):
+    qualification = done.get("qualification")
+    if isinstance(qualification, dict):
         shares.append(qualification["share"])
     if shares:
         fields["champion_share"] = shares[0]
@@ -115,9 +122,9 @@ def _parse_gauntlet(done: dict[str, object]) -> tasks.GauntletOutcome:
 
 
 def _parse_anchored_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
-    """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
-    measured = (it for it in _require_dicts(done["ratings"]) if it.get("link") == "measured")
-    return [_parse_record(it, tasks.AgentRating) for it in measured][:RATINGS_MAX]
+    """Return the ratings of agents that are linked to the anchor by both wins and losses. Others are only guesses."""
+    measured = (rating for rating in _require_dicts(done["ratings"]) if rating.get("link") == "measured")
+    return [_parse_record(rating, tasks.AgentRating) for rating in measured][:RATINGS_MAX]
 
 
 def _parse_record(report: Report, record: type[Record]) -> Record:
@@ -126,6 +133,6 @@ def _parse_record(report: Report, record: type[Record]) -> Record:
 
 
 def _require_dicts(value: object) -> list[Report]:
-    if not isinstance(value, list) or not all(isinstance(it, dict) for it in value):
+    if not isinstance(value, list) or not all(isinstance(entry, dict) for entry in value):
         raise TypeError("invalid job report: expected a list of objects")
     return value

@@ -14,13 +14,15 @@ from ringrift_core.evaluation.gate.thresholds import GAMES_MIN, TWO_PLAYER_RULES
 
 Report = Mapping[str, object]
 
-WINDOW_S = 60.0  # over which the speed of a training run or of selfplay is measured
+WINDOW_S = 60.0  # the speed of training and selfplay is measured over this period
 POINTS_MAX = 128
 FINISH_S = 5.0  # a training run validates and saves its net after the last step
-FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time that is left
-UNDECIDED_SHARE_MAX = 0.99  # the share of a gauntlet that has no verdict yet
-CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
-# Until a matchup is decided
+# Changes in the machine's load may scale the remaining time by a factor between these two.
+FASTER = 0.8
+SLOWER = 1.5
+UNDECIDED_SHARE_MAX = 0.99  # highest progress that a gauntlet shows before its verdict
+CHUNK_GAMES = 64  # games that a gauntlet plays between two decisions
+# How many games it typically takes to decide a matchup, by the opponent's role
 USUAL_GAMES = {"random": 114, "heuristic": 114, "no_solver": 50, "no_net": 50, "champion": 800, "anchor": 200}
 GAME_CAPS = {rule.opponent.value: rule.cap for rule in TWO_PLAYER_RULES}
 NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
@@ -28,7 +30,7 @@ NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value}) 
 
 @dataclass(frozen=True, slots=True)
 class MatchupLengthForecast:
-    """The games against one opponent: those that are played, and how many will follow."""
+    """How many games were played against one opponent, and how many will follow at least, probably and at most."""
 
     role: str
     played: float
@@ -38,17 +40,22 @@ class MatchupLengthForecast:
 
     @classmethod
     def not_started(cls, role: str) -> "MatchupLengthForecast":
-        """A matchup that has not begun."""
-        return cls(role, 0, GAMES_MIN, USUAL_GAMES[role], GAME_CAPS[role])
+        """Return the forecast for a matchup that has not begun."""
+        return cls(role, played=0, least=GAMES_MIN, likely=USUAL_GAMES[role], most=GAME_CAPS[role])
+
+    @classmethod
+    def finished(cls, role: str, played: float) -> "MatchupLengthForecast":
+        """Return the forecast for a matchup that needs no more games."""
+        return cls(role, played, least=0, likely=0, most=0)
 
     @property
     def cost_per_game(self) -> int:
-        """Of one of its games, in games against a player without a net."""
+        """The relative cost of one game: 2 if the opponent is a champion or an anchor net, else 1."""
         return 2 if self.role in NET_ROLES else 1
 
 
 def gauntlet_opponent_roles(*, has_champion: bool, anchors: int) -> list[str]:
-    """The opponents of a gauntlet, in order."""
+    """Return the opponents of a gauntlet, in order."""
     deciding = ["champion"] if has_champion else ["no_solver", "no_net"]
     return ["random", "heuristic", *deciding, *["anchor"] * anchors]
 
@@ -58,12 +65,12 @@ class ProgressEstimator:
 
     def __init__(self, task: Task) -> None:
         self._task = task
-        self._points: deque[tuple[float, float]] = deque(maxlen=POINTS_MAX)  # seconds, steps or games
+        self._points: deque[tuple[float, float]] = deque(maxlen=POINTS_MAX)  # (seconds, count of steps or games)
         self._matchups: dict[tuple[str, str], MatchupLengthForecast] = {}  # by role and name
-        self._qualified = 0.0  # games
+        self._qualified = 0.0  # games played in the qualification
         self._resumed = 0.0  # games of an earlier attempt, which take no time
         self._began = (0.0, 0.0, 0.0)  # seconds, games and their cost when this attempt began to play
-        self.gauge: ProgressMetrics | None = None
+        self.gauge: ProgressMetrics | None = None  # the latest estimate
 
     def record_report(self, report: Report, spent_s: float) -> None:
         """Record a report that arrives `spent_s` after the start of the job."""
@@ -107,7 +114,9 @@ class ProgressEstimator:
         return ProgressMetrics(share=_fraction(games, task.games), per_s=per_s, run=run, unsaved_games=unsaved)
 
     def _estimate_training(self, task: TrainingTask, report: Report, spent_s: float) -> ProgressMetrics | None:
-        step, steps, loss = (get_number(report, name) for name in ("step", "steps", "total"))
+        step = get_number(report, "step")
+        steps = get_number(report, "steps")
+        loss = get_number(report, "total")
         if step is None or steps is None:
             return None
         reported_per_s = _clamp_metric((get_number(report, "samples_per_s") or 0.0) / task.batch)
@@ -119,74 +128,83 @@ class ProgressEstimator:
     def _estimate_gauntlet(self, task: GauntletTask, report: Report, spent_s: float) -> ProgressMetrics | None:
         role = report.get("opponent")
         games = get_number(report, "games")
-        won = None if self.gauge is None else self.gauge.heuristic_share
+        heuristic_share = None if self.gauge is None else self.gauge.heuristic_share
         if games is None or games <= 0:
             return None
         if report["event"] == "qualified":
             self._qualified = games
         elif isinstance(role, str) and role in GAME_CAPS and len(self._matchups) < POINTS_MAX:
             self._matchups[role, str(report.get("name"))] = _forecast_matchup_length(role, games, report)
-            won = _fraction(get_number(report, "wins"), games) if role == OpponentRole.HEURISTIC else won
+            if role == OpponentRole.HEURISTIC:
+                heuristic_share = _fraction(get_number(report, "wins"), games)
         else:
             return None
+
+        # Progress is measured in cost, because games between two nets take longer.
         matchups = list(self._all_matchup_forecasts(task))
-        played = sum(it.played for it in matchups)
-        done = sum(it.played * it.cost_per_game for it in matchups)
-        least, likely, most = (
-            sum(getattr(it, name) * it.cost_per_game for it in matchups) for name in ("least", "likely", "most")
-        )
+        played = sum(matchup.played for matchup in matchups)
+        played_cost = sum(matchup.played * matchup.cost_per_game for matchup in matchups)
+        least = sum(matchup.least * matchup.cost_per_game for matchup in matchups)
+        likely = sum(matchup.likely * matchup.cost_per_game for matchup in matchups)
+        most = sum(matchup.most * matchup.cost_per_game for matchup in matchups)
+        share = min(UNDECIDED_SHARE_MAX, played_cost / (played_cost + likely))
+
+        # The speed counts only the games of this attempt, since resumed games take no time.
         if played <= self._resumed:
-            self._began = (spent_s, played, done)
-        share = min(UNDECIDED_SHARE_MAX, done / (done + likely))
-        began_s, played_before, done_before = self._began
-        if spent_s <= began_s or done <= done_before:
-            return ProgressMetrics(share=share, heuristic_share=won)
-        each_s = (spent_s - began_s) / (done - done_before)
-        run = _estimate_run_time(spent_s, likely * each_s, least * each_s, most * each_s)
+            self._began = (spent_s, played, played_cost)
+        began_s, played_before, cost_before = self._began
+        if spent_s <= began_s or played_cost <= cost_before:
+            return ProgressMetrics(share=share, heuristic_share=heuristic_share)
+        seconds_per_cost = (spent_s - began_s) / (played_cost - cost_before)
+        run = _estimate_run_time(spent_s, likely * seconds_per_cost, least * seconds_per_cost, most * seconds_per_cost)
         per_s = _clamp_metric((played - played_before) / (spent_s - began_s))
-        return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=won)
+        return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=heuristic_share)
 
     def _all_matchup_forecasts(self, task: GauntletTask) -> Iterator[MatchupLengthForecast]:
-        """The qualification, the matchups that have begun, of which only the last continues, and those ahead."""
+        """Yield forecasts for the qualification, the finished matchups, the current one and those still to come."""
         begun = list(self._matchups.values())
-        yield MatchupLengthForecast(OpponentRole.CHAMPION.value, self._qualified, 0, 0, 0)
-        yield from (MatchupLengthForecast(it.role, it.played, 0, 0, 0) for it in begun[:-1])
+        yield MatchupLengthForecast.finished(OpponentRole.CHAMPION.value, self._qualified)
+        yield from (MatchupLengthForecast.finished(matchup.role, matchup.played) for matchup in begun[:-1])
         yield from begun[-1:]
         roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
         yield from map(MatchupLengthForecast.not_started, roles[len(begun) :])
 
     def _update_rate(self, spent_s: float, count: float) -> float | None:
-        """How fast a count has risen recently; None until it has."""
+        """Record a count, and return its recent increase per second, or None if it has not risen."""
         points = self._points
         points.append((spent_s, count))
         while len(points) > 2 and spent_s - points[1][0] >= WINDOW_S:
             points.popleft()
-        began_s, first = points[0]
-        return _clamp_metric((count - first) / (spent_s - began_s)) if count > first and spent_s > began_s else None
+        began_s, first_count = points[0]
+        return (
+            _clamp_metric((count - first_count) / (spent_s - began_s))
+            if count > first_count and spent_s > began_s
+            else None
+        )
 
 
 def _forecast_matchup_length(role: str, games: float, report: Report) -> MatchupLengthForecast:
-    """A matchup that continues until its log-likelihood ratio, growing as it has so far, reaches a bound."""
+    """Forecast a matchup's length, assuming that its log-likelihood ratio grows linearly until it reaches a bound."""
     llr = get_number(report, "llr") or 0.0
     cap = get_number(report, "cap") or GAME_CAPS[role]
     bound = get_number(report, "high" if llr > 0 else "low") or 0.0
     most = max(0.0, cap - games)
-    reached = llr / bound if bound else 0.0
-    if reached >= 1:
-        return MatchupLengthForecast(role, games, 0, 0, 0)
+    share_of_bound = llr / bound if bound else 0.0
+    if share_of_bound >= 1:
+        return MatchupLengthForecast.finished(role, games)
     least = min(most, CHUNK_GAMES)
-    likely = min(most, max(least, games / reached - games)) if reached > 0 else most
+    likely = min(most, max(least, games / share_of_bound - games)) if share_of_bound > 0 else most
     return MatchupLengthForecast(role, games, least, likely, most)
 
 
 def _estimate_run_time(
     spent_s: float, left_s: float, least_s: float | None = None, most_s: float | None = None
 ) -> RunTimeEstimate:
-    """The run time of a job with this many seconds left; the range allows for changes in the machine's load."""
+    """Return the run time of a job with this many seconds left. The range allows for changes in the machine's load."""
     least_s = left_s if least_s is None else least_s
     most_s = left_s if most_s is None else most_s
     remaining_s = FASTER * least_s, left_s, SLOWER * most_s
-    low_s, likely_s, high_s = (_clamp_metric(spent_s + max(0.0, it)) for it in remaining_s)
+    low_s, likely_s, high_s = (_clamp_metric(spent_s + max(0.0, seconds)) for seconds in remaining_s)
     return RunTimeEstimate(low_s=low_s, likely_s=likely_s, high_s=high_s)
 
 

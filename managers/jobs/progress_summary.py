@@ -14,12 +14,12 @@ NUMBER_MAX = 1e15  # larger values in reports are ignored
 TEXT_CHARS_MAX = 200
 QUIET_SHARE = 0.25  # share of the hang timeout after which a job's progress text mentions its silence
 SILENT_S_MAX = 1e9
-GAUGE_MAX = 1e8  # of any number in ProgressMetrics; as seconds, three years
+GAUGE_MAX = 1e8  # upper limit of every number in ProgressMetrics; in seconds, it is three years
 Amount = Annotated[float, Field(ge=0, le=GAUGE_MAX)]
 
 
 class RunTimeEstimate(StateRecord):
-    """Seconds from the start of a job to its expected end. Unlike the time left, they stay true while they travel."""
+    """Seconds from a job's start to its expected end. Unlike the time left, they do not go stale in transit."""
 
     low_s: Amount
     likely_s: Amount
@@ -27,30 +27,34 @@ class RunTimeEstimate(StateRecord):
 
 
 class ProgressMetrics(StateRecord):
-    """What the node of a job has measured (progress_estimator.py); None: not known, or not of this kind of job."""
+    """What a job's node has measured (progress_estimator.py). A field is None if it is unknown or does not apply."""
 
-    share: Share | None = None  # that is done; it never falls within an attempt
+    share: Share | None = None  # how much of the job is done; never falls within an attempt
     per_s: Amount | None = None  # steps of a training run, games of other jobs
     run: RunTimeEstimate | None = None
-    compiled: Share | None = None  # of the kernels, while the job is waiting for them
+    compiled: Share | None = None  # share of the kernels that are ready, while the job is waiting for them
     unsaved_games: Annotated[int, Field(ge=0, le=GAUGE_MAX)] = 0  # finished, and not in a shard yet
     loss: Amount | None = None
-    heuristic_share: Share | None = None  # of a gauntlet's games against the heuristic that were won so far
+    heuristic_share: Share | None = None  # a gauntlet's win rate against the heuristic so far
 
 
 class JobProgress(StateRecord):
     """The progress of a job, as its node reports it to the others."""
 
     progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
-    silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
+    silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # time since the job's last activity
     # Older nodes refuse this field; only those that request it get it (p2p/membership/liveness/heartbeat_sender.py)
-    gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda it: it is None)
+    gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda metrics: metrics is None)
 
 
 def build_job_progress(
     kind: str, report: Mapping[str, object], silent_s: float | None, hang_s: float, gauge: ProgressMetrics | None = None
 ) -> JobProgress:
-    """The progress of a job that has been inactive for `silent_s`, and is stopped after `hang_s` of silence."""
+    """Summarize a job's progress for other nodes.
+
+    The text warns if the time without activity (`silent_s`) approaches the limit at which the job is stopped
+    (`hang_s`).
+    """
     compiled = None if gauge is None else gauge.compiled
     parts = [format_progress(kind, report) if compiled is None else format_compile_progress(compiled)]
     if silent_s is not None and silent_s > QUIET_SHARE * hang_s:
@@ -61,12 +65,12 @@ def build_job_progress(
 
 
 def format_compile_progress(share: float) -> str:
-    """What a job is waiting for while this share of its kernels is ready."""
+    """Describe a job that is waiting for its kernels, of which `share` are ready."""
     return f"compiling the game engine (once per machine), {share:.0%} done"
 
 
 def format_progress(kind: str, report: Mapping[str, object]) -> str:
-    """The progress by the latest report of a job; "" when it has none, or one without the expected numbers."""
+    """Describe a job's progress from its latest report. Return "" if the report lacks the expected numbers."""
     if isinstance(stage := report.get("stage"), str):  # trials and ratings report their own text
         return stage
     match kind:
@@ -91,10 +95,14 @@ def format_progress(kind: str, report: Mapping[str, object]) -> str:
 
 
 def get_number(report: Mapping[str, object], name: str) -> float | None:
-    """A number in a report; None when it is missing, too large or not a number, because reports are not trusted."""
+    """Return a number in a report.
+
+    Returns None when it is missing, too large or not a number, because reports are not trusted.
+    """
     value = report.get(name)
-    is_valid = isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= NUMBER_MAX
-    return float(value) if is_valid and isinstance(value, int | float) else None
+    if not isinstance(value, int | float) or isinstance(value, bool):
+        return None
+    return float(value) if abs(value) <= NUMBER_MAX else None
 
 
 def _format_gpu_wait(report: Mapping[str, object]) -> str:
@@ -118,7 +126,7 @@ def _format_gauntlet_progress(report: Mapping[str, object]) -> str:
     if games is None or wins is None or cap is None or not isinstance(opponent, str):
         return "playing its first games" if "device" in report else ""
     parts = get_number(report, "parts")
-    helped = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
+    parts_text = f"; {parts:.0f} {'part' if parts == 1 else 'parts'} played by other nodes" if parts else ""
     if opponent in ABLATIONS:
         opponent = OpponentRole(opponent).label
-    return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){helped}"
+    return f"won {wins:.0f} of {games:.0f} games against {opponent[:40]} (up to {cap:.0f} are played){parts_text}"

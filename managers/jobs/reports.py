@@ -12,18 +12,18 @@ from managers.jobs.progress_summary import format_progress
 from managers.state.ports import JobMessage
 from managers.state.printable_line import one_line
 
-REPORT_BYTES_MAX = 256 << 10  # of a line; the largest report, a gauntlet's with its ratings, is a tenth of it
-UNREAD_MAX = 32  # reports that wait for their reader: 8 MiB of lines
-PROGRESS_S = 60.0  # between two lines of progress in a log
+REPORT_BYTES_MAX = 256 << 10  # longest line; the largest report, a gauntlet's with its ratings, is a tenth of it
+UNREAD_MAX = 32  # how many reports may wait for their reader; at most 8 MiB of lines
+PROGRESS_S = 60.0  # shortest interval between progress lines in a log
 COALESCED_EVENTS = frozenset({"progress", "alive"})  # a newer one replaces an unread one
 
 
 @dataclass(frozen=True, slots=True)
 class OutputLine:
-    """A line of output without its end."""
+    """A line of output without its line break."""
 
     text: bytes
-    whole: bool = True  # False: longer than it may be, and cut
+    whole: bool = True  # False if the line was too long and was cut
 
 
 class LineSplitter:
@@ -35,7 +35,7 @@ class LineSplitter:
         self._cut = False
 
     def feed(self, chunk: bytes) -> Iterator[OutputLine]:
-        """The lines that end within this chunk."""
+        """Yield the lines that end within this chunk."""
         *ended, rest = chunk.split(b"\n")
         for part in ended:
             self._append_bounded(part)
@@ -43,7 +43,7 @@ class LineSplitter:
         self._append_bounded(rest)
 
     def flush(self) -> Iterator[OutputLine]:
-        """What is left when the stream has ended."""
+        """Yield the unfinished last line, if any, once the stream has ended."""
         if self._partial:
             yield self._pop_line()
 
@@ -60,7 +60,7 @@ class LineSplitter:
 
 
 def parse_report(line: OutputLine) -> JobMessage | None:
-    """The report in a line; None when it is something else, such as what a library prints."""
+    """Return the report in a line, or None when it is something else, such as what a library prints."""
     if not line.whole or not line.text.startswith(b"{"):
         return None
     try:
@@ -78,15 +78,20 @@ class ReportLogFormatter:
         self._progress_at = -math.inf
 
     def format_line(self, report: JobMessage, now: float, at: datetime) -> bytes:
-        """The line of a report; empty for a heartbeat, and for progress within PROGRESS_S of the last."""
+        """Format a report as a log line. Heartbeats, and progress within PROGRESS_S of the last, give no line."""
         event = str(report["event"])
         if event == "alive" or (event == "progress" and now - self._progress_at < PROGRESS_S):
             return b""
         if event == "progress":
-            self._progress_at, text = now, format_progress(self._kind, report)
+            self._progress_at = now
+            text = format_progress(self._kind, report)
         else:
-            plain = {name: it for name, it in report.items() if name != "event" and isinstance(it, str | int | float)}
-            text = ", ".join(str(it) if name == event else f"{name} {it}" for name, it in plain.items())
+            fields = {
+                name: value
+                for name, value in report.items()
+                if name != "event" and isinstance(value, str | int | float)
+            }
+            text = ", ".join(str(value) if name == event else f"{name} {value}" for name, value in fields.items())
         message = f"{event}: {text}" if text else event
         return f"{at:%Y-%m-%d %H:%M:%S} {one_line(message)}\n".encode()
 
@@ -116,7 +121,7 @@ class ActivityTracker:
         self._last = now
 
     def silent_s(self, now: float) -> float:
-        """Seconds since the last activity; 0 while the job is waiting for its reader."""
+        """Return seconds since the last activity, or 0 while the job is waiting for its reader."""
         return 0.0 if self._waiting else now - self._last
 
 
@@ -140,7 +145,7 @@ class ReportQueue:
     async def put(self, report: JobMessage) -> None:
         """Add a report, waiting for a free slot if it must be kept."""
         if report["event"] in COALESCED_EVENTS:
-            older = next((it for it in self._reports if it["event"] == report["event"]), None)
+            older = next((queued for queued in self._reports if queued["event"] == report["event"]), None)
             if older is not None:
                 self._reports.remove(older)
         else:
@@ -149,7 +154,7 @@ class ReportQueue:
         self._wake_waiters()
 
     async def get(self) -> JobMessage | None:
-        """The next report; None when there will be no more."""
+        """Return the next report, or None when there will be no more."""
         while not self._reports:
             if self._closed:
                 return None
@@ -170,8 +175,8 @@ class ReportQueue:
         self._changed.set()
 
     def _wake_waiters(self) -> None:
-        kept = sum(report["event"] not in COALESCED_EVENTS for report in self._reports)
-        if self._unlimited or kept < self._unread_max:
+        uncoalesced_count = sum(report["event"] not in COALESCED_EVENTS for report in self._reports)
+        if self._unlimited or uncoalesced_count < self._unread_max:
             self._not_full.set()
         else:
             self._not_full.clear()

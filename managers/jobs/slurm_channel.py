@@ -19,8 +19,8 @@ from pathlib import Path
 from managers.jobs.reports import REPORT_BYTES_MAX, LineSplitter, parse_report
 from ringrift_core.game.config_key import ConfigKey
 
-WATCH_S = 60  # between two checks by the job of the file that the node renews
-ORPHAN_MINUTES = 10  # without a renewal, after which the job ends
+WATCH_S = 60  # how often the job checks the keepalive file
+ORPHAN_MINUTES = 10  # the job ends if the node has not touched the keepalive file for this long
 CHUNK_BYTES = 1 << 16
 END_RECORD = re.compile(r" *(\d+) +(\d+) +(\d+)\n")  # exit code, bytes of output, bytes of errors
 SBATCH_SCRIPT = """#!/bin/sh
@@ -45,7 +45,7 @@ class SlurmSharedFiles:
     """The files of one attempt, in the folder of the job's spec."""
 
     def __init__(self, spec: Path, environment: Mapping[str, str]) -> None:
-        """Create the files; the job gets the variables in `environment`."""
+        """Create the files. The job gets the variables in `environment`."""
         attempt = secrets.token_hex(4)  # a machine that was lost may still write the files of the last one
         names = ("output", "errors", "end", "alive", "json", "sh")
         self._paths = {name: spec.with_name(f"slurm-{attempt}.{name}") for name in names}
@@ -53,11 +53,14 @@ class SlurmSharedFiles:
         self._lines = LineSplitter(REPORT_BYTES_MAX)
         self._spec = json.loads(spec.read_bytes())
         self._candidate: Path | None = None
-        self.script, self.errors = self._paths["sh"], self._paths["errors"]
+        self.script = self._paths["sh"]
+        self.errors = self._paths["errors"]
+
         for path in self._paths.values():
             path.touch()
-        remote = {name: value for name, value in self._spec.items() if name != "registry"}
-        self._paths["json"].write_text(json.dumps(remote), encoding="utf-8")
+        remote_spec = {name: value for name, value in self._spec.items() if name != "registry"}
+        self._paths["json"].write_text(json.dumps(remote_spec), encoding="utf-8")
+
         script = SBATCH_SCRIPT.format(
             folder=shlex.quote(str(spec.parent)),
             exports="\n".join(f"export {name}={shlex.quote(value)}" for name, value in environment.items()),
@@ -73,7 +76,10 @@ class SlurmSharedFiles:
         self._paths["alive"].touch()
 
     def forward_output(self) -> int | None:
-        """Copy the job's new output to this process's; returns the exit code once all that the job left is visible."""
+        """Copy the job's new output to this process's output.
+
+        Returns the job's exit code once all its output and its candidate are visible here, and None until then.
+        """
         end = END_RECORD.fullmatch(self._paths["end"].read_text(encoding="ascii", errors="replace"))
         for name, write in (("output", self._forward_whole_lines), ("errors", partial(os.write, 2))):
             with self._paths[name].open("rb") as file:
@@ -81,12 +87,16 @@ class SlurmSharedFiles:
                 while content := file.read(CHUNK_BYTES):
                     self._read[name] += len(content)
                     write(content)
-        if end is None or self._read["output"] < int(end[2]) or self._read["errors"] < int(end[3]):
+
+        if end is None:
             return None
-        return int(end[1]) if self._candidate is None or self._candidate.exists() else None
+        exit_code, output_bytes, error_bytes = map(int, end.groups())
+        if self._read["output"] < output_bytes or self._read["errors"] < error_bytes:
+            return None
+        return exit_code if self._candidate is None or self._candidate.exists() else None
 
     def register_candidate(self) -> None:
-        """Add the reported candidate, if any, to the registry in the spec; RingriftError if that fails."""
+        """Add the reported candidate, if any, to the registry in the spec. Raises RingriftError if that fails."""
         if self._candidate is None:
             return
         from ringrift_core.registry import ModelRegistry  # noqa: PLC0415 - only training runs need it

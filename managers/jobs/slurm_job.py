@@ -25,22 +25,23 @@ from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, exit_with_
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
-POLL_S = 0.5  # between two polls of the output
-QUERY_S = 30.0  # between two queries to the controller about a job
-END_QUERY_S = 2.0  # the same once it is cancelled
-LAG_S = 150.0  # for the files of a job whose script has ended: NFS clients cache for up to 60 s, on both machines
-KILL_LAG_S = 20.0  # for Slurm and the files to agree about a job that was killed
+POLL_S = 0.5  # interval between polls of the output
+QUERY_S = 30.0  # interval between queries to the controller about a job
+END_QUERY_S = 2.0  # that interval once the job is cancelled
+LAG_S = 150.0  # time for an ended job's files to appear; NFS clients cache for up to 60 s, on both machines
+KILL_LAG_S = 20.0  # time for Slurm and the files to agree about a job that was killed
 OUT_OF_MEMORY = "OUT_OF_MEMORY"
 KILLED = 128 + signal.SIGKILL  # exit code of a shell's command
 NOT_LAUNCHED = "launch failed requeued held"  # the reason of a pending job that nothing will start
-WAITING = frozenset({"PENDING", "CONFIGURING", "SUSPENDED", "STOPPED"})  # the job cannot show that it does not hang
+WAITING = frozenset({"PENDING", "CONFIGURING", "SUSPENDED", "STOPPED"})  # states in which a job cannot report activity
 RAN_TO_END = frozenset({"COMPLETED", "FAILED", ""})  # "": the controller has forgotten the job
 ENDED = RAN_TO_END | {
     "BOOT_FAIL", "CANCELLED", "DEADLINE", "NODE_FAIL", OUT_OF_MEMORY, "PREEMPTED", "REQUEUE_HOLD", "REQUEUED",
     "REVOKED", "SPECIAL_EXIT", "TIMEOUT", NOT_LAUNCHED,
 }  # fmt: skip
-FORWARDED_PREFIXES = ("RINGRIFT_", "PYTHON", "LD_LIBRARY_PATH", "CUDA_DEVICE_ORDER")  # of variables that a job gets
-THREADS_SUFFIX = "_NUM_THREADS"  # the end of others
+# A job gets the variables whose names have one of these prefixes, or this suffix.
+FORWARDED_PREFIXES = ("RINGRIFT_", "PYTHON", "LD_LIBRARY_PATH", "CUDA_DEVICE_ORDER")
+THREADS_SUFFIX = "_NUM_THREADS"
 
 
 class SlurmError(Exception):
@@ -48,20 +49,20 @@ class SlurmError(Exception):
 
 
 def run_slurm_command(*args: str) -> str:
-    """The output of a command of Slurm."""
+    """Run a Slurm command and return its output. Raises SlurmError if it fails."""
     try:
-        done = run_child(args, CALL_S)
+        result = run_child(args, CALL_S)
     except FileNotFoundError:
         raise SlurmError(NOT_INSTALLED.format(program=args[0])) from None
     except OSError as error:  # includes the timeout
         raise SlurmError(f"{args[0]}: {error}") from None
-    if done.returncode != 0:
-        raise SlurmError(f"{args[0]}: {done.stderr.strip() or done.returncode}")
-    return done.stdout.strip()
+    if result.returncode != 0:
+        raise SlurmError(f"{args[0]}: {result.stderr.strip() or result.returncode}")
+    return result.stdout.strip()
 
 
 def slurm_unavailable_reason() -> str:
-    """Why no job can be submitted on this machine; "" if the commands exist and the controller responds."""
+    """Return why no job can be submitted on this machine, or "" if the commands exist and the controller responds."""
     try:
         run_slurm_command("sbatch", "--version")
         run_slurm_command("squeue", "-h", f"--user={os.getuid()}")
@@ -74,7 +75,7 @@ class SlurmJob:
     """One job in the queue of Slurm."""
 
     def __init__(self, spec: Path, options: Sequence[str]) -> None:
-        """Write the job's files; `options` are those of sbatch."""
+        """Write the job's files. `options` are those of sbatch."""
         self._folder = spec.parent
         self._options = options
         digest = hashlib.sha256(str(self._folder).encode()).hexdigest()  # other clusters may have jobs of equal names
@@ -85,7 +86,7 @@ class SlurmJob:
         self.id = ""
 
     def submit(self) -> None:
-        """Put it into the queue, once no earlier attempt is left there."""
+        """Cancel any earlier attempt of this job, and submit it."""
         run_slurm_command("scancel", f"--user={os.getuid()}", f"--name={self._name}")
         args = [f"--job-name={self._name}", "--parsable", "--export=PATH,HOME", "--open-mode=append"]
         args += [f"--cpus-per-task={self._cores}", f"--output={self.files.errors}", f"--chdir={self._folder}"]
@@ -94,7 +95,7 @@ class SlurmJob:
 
     @property
     def state(self) -> str:
-        """Its state as Slurm names it; "" if the controller no longer knows it."""
+        """Its state as Slurm names it, or "" if the controller no longer knows it."""
         try:
             output = run_slurm_command("squeue", "-h", "-j", self.id, "-t", "all", "-o", "%T %r")
         except SlurmError as error:
@@ -105,21 +106,22 @@ class SlurmJob:
         return NOT_LAUNCHED if reason.replace("_", " ") == NOT_LAUNCHED else state
 
     def cancel(self) -> None:
-        """Request its end; Slurm kills it after a while."""
+        """Ask Slurm to end the job. Slurm kills it if it does not stop."""
         run_slurm_command("scancel", self.id)
 
 
 def should_forward_env(name: str) -> bool:
-    """Whether a variable of the environment is passed on to the job."""
+    """Return whether a variable of the environment is passed on to the job."""
     return name.startswith(FORWARDED_PREFIXES) or name.endswith(THREADS_SUFFIX)
 
 
 def main() -> int:
-    """Run the job; returns its exit code."""
+    """Run the job, and return its exit code."""
     stops: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _frame: stops.append(number))
     signal.signal(signal.SIGINT, lambda number, _frame: stops.append(number))
     exit_with_parent(lambda: stops.append(signal.SIGTERM))
+
     job = SlurmJob(Path(sys.argv[-1]).resolve(), sys.argv[1:-1])
     try:
         job.submit()
@@ -133,7 +135,7 @@ def main() -> int:
 
 
 def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
-    """Pass on the output of a job until it has ended; returns its exit code. Cancels it once `stops` is not empty."""
+    """Relay a job's output until it has ended, and return its exit code. Cancel it once `stops` is not empty."""
     queried_at = -QUERY_S
     ended_at = None
     is_cancelled = False
@@ -156,21 +158,24 @@ def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
             if state in WAITING:
                 beats += 1
                 print(json.dumps({"event": "alive", "beats": f"waits {beats}"}), flush=True)  # noqa: T201
+
         if state in ENDED:
             ended_at = ended_at or now
-            if now - ended_at > (END_QUERY_S if is_cancelled else LAG_S if state in RAN_TO_END else KILL_LAG_S):
+            lag_s = LAG_S if state in RAN_TO_END else KILL_LAG_S
+            if now - ended_at > (END_QUERY_S if is_cancelled else lag_s):
                 with suppress(SlurmError):
-                    job.cancel()  # one that Slurm has requeued and holds
+                    job.cancel()  # Slurm may have requeued the job and be holding it
                 return 0 if is_cancelled else report_abnormal_end(state)
+
     if code == KILLED and not is_cancelled and wait_for_final_state(job) == OUT_OF_MEMORY:
         return report_abnormal_end(OUT_OF_MEMORY)
     return code
 
 
 def wait_for_final_state(job: SlurmJob) -> str:
-    """The state in which Slurm lets a job end whose process has ended; "" if it is not known in time."""
-    until = monotonic() + KILL_LAG_S
-    while monotonic() < until:
+    """Wait for Slurm's final state of a job whose process has ended. Return "" if it does not come in time."""
+    deadline = monotonic() + KILL_LAG_S
+    while monotonic() < deadline:
         with suppress(SlurmError):
             if (state := job.state) in ENDED:
                 return state
@@ -179,14 +184,14 @@ def wait_for_final_state(job: SlurmJob) -> str:
 
 
 def report_abnormal_end(state: str) -> int:
-    """Report that Slurm ended the job in this state without a result; returns the exit code."""
+    """Report that Slurm ended the job in this state without a result, and return the exit code."""
     if state == OUT_OF_MEMORY:  # on a new line, because the job may have been killed in the middle of one
         print(f"\n{json.dumps({'event': OUT_OF_MEMORY_EVENT})}", flush=True)  # noqa: T201
     return print_fatal_error(describe_end_state(state))
 
 
 def describe_end_state(state: str) -> str:
-    """The reason for a job that has ended without a result."""
+    """Return the reason for a job that has ended without a result."""
     if state == OUT_OF_MEMORY:
         return "out of memory: Slurm stopped the job; request more memory in slurm.options (--mem)"
     if state in RAN_TO_END:
@@ -198,7 +203,7 @@ def describe_end_state(state: str) -> str:
 
 
 def print_fatal_error(reason: str) -> int:
-    """Report why no result exists; returns the exit code."""
+    """Report why no result exists, and return the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2
 

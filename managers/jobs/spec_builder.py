@@ -18,9 +18,9 @@ from ringrift_core.jobs.ddp.trusted_interface import find_interface
 from ringrift_core.play.recorded_game import KINDS
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
-SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
-SPOOL_S = 15.0  # between two writes of a job to its machine's spool
-EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
+SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
+SPOOL_S = 15.0  # interval between a job's writes to its machine's spool
+EPHEMERAL_PACK_S = 2.0  # interval between the shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
 ProcessSpec = (
@@ -37,20 +37,20 @@ ProcessSpec = (
 def build_job_spec(
     job: Job, folder: NodeFolder, *, cores: int, seed: int, precision: Precision = "auto"
 ) -> ProcessSpec:
-    """The spec for a job's child process; `seed` is the setting of the whole loop, `precision` that of this node."""
+    """Build the spec for a job's process. `seed` is the cluster's setting, and `precision` is this node's."""
     task = job.task
     match task:
         case tasks.SelfplayTask():
             return _build_selfplay_spec(task, folder, derive_seed(f"{seed}/{job.id}", job.fence))
         case tasks.TrainingTask():
-            here = task.model_copy(update={"precision": resolve_precision(task, precision)})
-            return _build_training_spec(here, folder, job.id, cores)
+            local_task = task.model_copy(update={"precision": resolve_precision(task, precision)})
+            return _build_training_spec(local_task, folder, job.id, cores)
         case tasks.TrainingChildTask():
-            here = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
+            local_task = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
             is_helper = isinstance(task, tasks.TrainingHelperTask)
-            own = {"helps": folder.job(job.id)} if is_helper else {"parent": folder.rival(job.game)}
-            training = _build_training_spec(here, folder, job.id, cores)
-            return training.model_copy(update={"registry": None, "rounds": None, **own})
+            role_fields = {"helps": folder.job(job.id)} if is_helper else {"parent": folder.rival(job.game)}
+            training = _build_training_spec(local_task, folder, job.id, cores)
+            return training.model_copy(update={"registry": None, "rounds": None, **role_fields})
         case tasks.GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
         case tasks.GauntletPartTask():
@@ -81,7 +81,7 @@ def build_job_spec(
 
 
 def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, *, is_guest: bool) -> dict[str, object]:
-    """The fields of a selfplay spec that say how a node writes shards; rented machines are spot guests."""
+    """Return the fields of a selfplay spec that say how to write shards. Rented machines count as spot guests."""
     node = settings.local.node
     state = settings.state
     game = job.game
@@ -98,25 +98,30 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
 def ddp_group_options(
     job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool, preferred: tuple[str, ...] = ()
 ) -> dict[str, object]:
-    """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
+    """Return the fields of a training spec that let it host or join a DDP group.
+
+    Blocks while it lists the interfaces.
+    """
     task = job.task
-    home = folder.job(job.id)
+    job_folder = folder.job(job.id)
     if isinstance(task, tasks.TrainingHelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")
         group = spec.DdpGroupSpec(
-            network=network, preferred=preferred, folder=home, helper=job.id, machines=task.world_size
+            network=network, preferred=preferred, folder=job_folder, helper=job.id, machines=task.world_size
         )
         return {"helps": None, "group": group}
     with suppress(TrainingError):  # /advice reports an unusable address
         if isinstance(task, tasks.TrainingTask) and network is not None and find_interface(network):
-            group = spec.DdpGroupSpec(network=network, preferred=preferred, folder=home, only_if_faster=only_if_faster)
+            group = spec.DdpGroupSpec(
+                network=network, preferred=preferred, folder=job_folder, only_if_faster=only_if_faster
+            )
             return {"group": group}
     return {}
 
 
 def resolve_precision(task: tasks.TrainingTask, own: Precision) -> Precision:
-    """The precision in which this node trains; `own` is its setting.
+    """Choose the precision in which this node trains, given its `own` setting.
 
     A task has fp32 only if a person has requested it. bf16 may be just the default of a leader with an older version,
     so this node ignores it and uses its own setting.
@@ -140,15 +145,16 @@ def _build_selfplay_spec(task: tasks.SelfplayTask, folder: NodeFolder, seed: int
         search_version=task.search_version,
         target_weight=task.target_weight,
         opponents=tuple(
-            spec.OpponentSpec(model=_resolve_model(it.model, folder), share=it.share) for it in task.opponents
+            spec.OpponentSpec(model=_resolve_model(opponent.model, folder), share=opponent.share)
+            for opponent in task.opponents
         ),
     )
 
 
 def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str, cores: int) -> spec.TrainingSpec:
-    same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
+    shared_fields = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
     return spec.TrainingSpec(
-        **same,
+        **shared_fields,
         net_version=task.net_version,
         recent_window=task.recent_window,
         rival=spec.LargerRivalNetSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
@@ -166,14 +172,16 @@ def _build_trial_spec(
 ) -> spec.ExperimentTrialSpec:
     runs = []
     for arm, run in enumerate(task.runs):
-        own = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
+        arm_fields = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
         training = _build_training_spec(run, folder, name, cores)
-        runs.append(training.model_copy(update={**own, "registry": None, "rounds": None}))
-    nets = [str(run.out / CANDIDATE_FILE) for run in runs]
-    named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
+        runs.append(training.model_copy(update={**arm_fields, "registry": None, "rounds": None}))
+    trained_nets = [str(run.out / CANDIDATE_FILE) for run in runs]
+    player_names = trained_nets or [
+        str(folder.net(player.net)) if player.net else player.built_in for player in task.players
+    ]
     return spec.ExperimentTrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
-        players=tuple(f"{net}{player.search}" for net, player in zip(named, task.players, strict=True)),
+        players=tuple(f"{net}{player.search}" for net, player in zip(player_names, task.players, strict=True)),
         runs=tuple(runs),
     )
 
@@ -217,5 +225,5 @@ def _resolve_model(model: str, folder: NodeFolder) -> str:
 
 
 def recorded_bytes_max(settings: Settings) -> int:
-    """The space for recorded games of each kind."""
+    """Return the disk space for recorded games of each kind, in bytes."""
     return int(settings.monitoring.recorded_games_mb * 2**20) // len(KINDS)

@@ -32,9 +32,9 @@ from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
-HOLDERS_MAX = 100  # latest nets whose offering node is remembered
-CONVERSIONS_MAX = 100  # that are remembered
-READ_S = 180.0  # for one net; importing torch takes most of it on a busy machine
+HOLDERS_MAX = 100  # for how many of the latest nets the offering node is remembered
+CONVERSIONS_MAX = 100  # how many conversions are remembered
+READ_S = 180.0  # timeout for reading one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
 NEW_NETS_SCHEMA = 2  # releases with this state schema read nets of version 2, and of any size
 
@@ -53,10 +53,11 @@ class NetImporter:
         is_read: Callable[[str], bool] = lambda _: False,
         get_state: Callable[[], ClusterState] | None = None,
     ) -> None:
-        """`clock` returns unix seconds; `command` starts the child process, with its arguments appended.
+        """Create an importer for a node's folder.
 
-        `is_read`: whether another node has read the whole net with a digest.
-        With `get_state`, nets are also found by name, and refused if some members could not read them.
+        `clock` returns unix seconds. `command` starts the child process, with its arguments appended. `is_read(digest)`
+        returns whether another node has read that net in full. With `get_state`, nets are also found by name, and are
+        refused if some members could not read them.
         """
         self._get_state = get_state
         self._folder = folder
@@ -69,19 +70,19 @@ class NetImporter:
         self._conversions: dict[str, str] = {}  # digests of standard checkpoints, by that of the original file
 
     def remember_source_node(self, model_path: str, node: str | None) -> None:
-        """Remember to try a node first for the net that a path names by its digest."""
-        named = VERSION.search(model_path)
-        if named is None or node is None:
+        """Remember which node to ask first for a net, if `model_path` names the net by its digest."""
+        match = VERSION.search(model_path)
+        if match is None or node is None:
             return
-        self._holders[named[1]] = node
+        self._holders[match[1]] = node
         while len(self._holders) > HOLDERS_MAX:
             del self._holders[next(iter(self._holders))]
 
     async def locate_and_convert(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-        """The file that a request means, and its digest; a net that is named by its digest need not be here yet.
+        """Return the path and digest of the net that a request names. A net named by digest need not be here yet.
 
-        A net in another format is converted first, because tickets and other nodes know it by its final digest.
-        InvalidArgumentError if that fails or the path is not inside `models/`, StorageError if the file is missing.
+        A net in another format is converted first, because tickets and other nodes know it by its final digest. Raises
+        InvalidArgumentError if that fails or the path is outside `models/`, and StorageError if the file is missing.
         """
         path, sha256 = await self.locate(model_path, key)
         if await asyncio.to_thread(lambda: path.exists() and needs_conversion(path)):
@@ -93,11 +94,13 @@ class NetImporter:
         return path, sha256
 
     async def locate(self, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-        """Like `locate_and_convert`, but without converting or registering anything."""
+        """Return the path and digest of the net that a request names, without converting or registering it."""
         return await asyncio.to_thread(self._locate_file, model_path, key)
 
     async def register(self, model_path: str, key: ConfigKey) -> AdmittedNet:
-        """Register a net below `models/`; InvalidArgumentError or StorageError unless it is one of the configuration.
+        """Register a net that is inside `models/`.
+
+        Raises InvalidArgumentError or StorageError if the file is not a net for this configuration.
 
         A net that is named by its digest is fetched from other nodes if it is not here. Nets are read one at a time,
         because a reader takes a thread, hundreds of megabytes and some seconds, which the learning loop needs. So a
@@ -108,29 +111,29 @@ class NetImporter:
         return await self._run_in_thread_locked(self._register_file, model_path, key)
 
     async def register_upload(self, path: Path, key: ConfigKey | None) -> AdmittedNet:
-        """Register an uploaded file, of any game if `key` is None; StorageError if it is not a usable net."""
+        """Register an uploaded file, of any game if `key` is None. Raises StorageError if it is not a usable net."""
         return await self._run_in_thread_locked(self._read_in_subprocess, path, key)
 
     def require_readable_by_members(self, path: Path) -> None:
-        """As `require_readable_net`, for this cluster; a net that is not on this node passes. Reads the disk."""
+        """Apply `require_readable_net` with this cluster's schema, if the net is on this node. Reads the disk."""
         if self._get_state is not None and path.exists():
             require_readable_net(path, self._get_state().schema_version)
 
     async def revalidate(self, sha256: str, key: ConfigKey) -> None:
-        """Read a registered net again; StorageError if it is unusable."""
+        """Read a registered net again. Raises StorageError if it is unusable."""
         await self._run_in_thread_locked(self._read_in_subprocess, self._folder.net(sha256), key, RECHECK)
 
     async def adapt_to_game(self, sha256: str, made_for: ConfigKey, key: ConfigKey) -> AdmittedNet:
-        """Register a net for a configuration that is made from the one with this digest, of a related one."""
+        """Adapt a net of the related configuration `made_for` to the configuration `key`, and register the result."""
         model_path = model_path_for_digest(sha256)
         await self._fetch_missing(model_path, made_for)
         path = resolve_model_path(self._folder, model_path)
         return await self._run_in_thread_locked(self._read_in_subprocess, path, key, ADAPT)
 
     async def _fetch_missing(self, model_path: str, key: ConfigKey) -> None:
-        missing = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
-        if missing is not None:
-            await self.inputs.fetch_net(str(key), missing, self._holders.get(missing))
+        missing_digest = await asyncio.to_thread(missing_net_digest, self._folder, model_path)
+        if missing_digest is not None:
+            await self.inputs.fetch_net(str(key), missing_digest, self._holders.get(missing_digest))
 
     async def _run_in_thread_locked(self, read: Callable[..., T], *arguments: object) -> T:
         await self._lock.acquire()
@@ -141,20 +144,23 @@ class NetImporter:
     def _release_lock(self, reading: asyncio.Future[T]) -> None:
         self._lock.release()
         if not reading.cancelled():
-            reading.exception()  # counts as seen, if the caller is gone
+            reading.exception()  # keeps asyncio from logging the error if the caller is gone
 
     def _resolve_name(self, model_path: str, key: ConfigKey | None) -> str:
-        """The `model_path` of the net that a text means, if it is not that of a file."""
+        """Translate a net's name into its `model_path`. Paths of files and unknown names are returned unchanged."""
         is_file = model_path not in EXPERTS and os.path.isfile(self._folder.models / model_path)
         if self._get_state is None or is_file or VERSION.search(model_path):
             return model_path
+
         state = self._get_state()
         registry = ModelRegistry(self._folder.models)
         nets = []
         for learner in state.learners.values() if key is None else [state.learner(str(key))]:
             nets += list_known_nets(learner, NetVersionResolver(learner, registry).listed)
-        if key is not None and (bundled := bundled_net_name(nets, model_path)):
-            return bundled
+
+        bundled_name = None if key is None else bundled_net_name(nets, model_path)
+        if bundled_name:
+            return bundled_name
         try:
             return model_path_for_digest(resolve_net(nets, model_path).sha256)
         except UnknownNetError:
@@ -162,8 +168,8 @@ class NetImporter:
 
     def _locate_file(self, model_path: str, key: ConfigKey | None) -> tuple[Path, str]:
         model_path = self._resolve_name(model_path, key)
-        if (missing := missing_net_digest(self._folder, model_path)) is not None:
-            return self._folder.net(missing), missing
+        if (missing_digest := missing_net_digest(self._folder, model_path)) is not None:
+            return self._folder.net(missing_digest), missing_digest
         path = resolve_model_path(self._folder, model_path, key)
         if (sha256 := file_sha256(path)) is None:
             raise StorageError(f"{path}: this file does not exist")
@@ -178,16 +184,20 @@ class NetImporter:
             if is_download:
                 raise StorageError(f"{path}: nodes exchange only standard checkpoints")
             path = self._folder.net(self._convert_checkpoint(path, key))
-        if known := register_verified_net(self._folder.models, path, key, now, self._is_read, moves=is_download):
-            return known
+
+        # A net that is already verified needs no child process.
+        net = register_verified_net(self._folder.models, path, key, now, self._is_read, moves=is_download)
+        if net:
+            return net
         return self._read_in_subprocess(path, key)
 
     def _convert_checkpoint(self, path: Path, key: ConfigKey | None) -> str:
         """Register a net as a standard checkpoint, unless that was done already, and return its digest."""
-        original = file_sha256(path) or ""
-        sha256 = self._conversions.get(original)
+        original_digest = file_sha256(path) or ""
+        sha256 = self._conversions.get(original_digest)
         if sha256 is None or not self._folder.net(sha256).exists():
-            sha256 = self._conversions[original] = self._read_in_subprocess(path, key).sha256
+            sha256 = self._read_in_subprocess(path, key).sha256
+            self._conversions[original_digest] = sha256
             if len(self._conversions) > CONVERSIONS_MAX:
                 del self._conversions[next(iter(self._conversions))]
         return sha256
@@ -203,6 +213,7 @@ class NetImporter:
             raise StorageError(f"{path}: reading it took more than {READ_S:g} s; try again") from None
         except OSError as error:
             raise StorageError(f"{path}: cannot start a process to read it: {error.strerror}") from error
+
         if child.returncode != 0:
             lines = child.stderr.strip().splitlines() or [f"the reader process exited with code {child.returncode}"]
             raise StorageError(lines[-1].removeprefix("error: ")[:TEXT_CHARS_MAX])
@@ -213,7 +224,7 @@ class NetImporter:
 
 
 def require_readable_net(path: Path, schema: int) -> None:
-    """NotFinalizedError if a cluster on this state schema may go back to a release that cannot read a net's file."""
+    """Raise NotFinalizedError if a cluster on this schema could roll back to a release that cannot read a net."""
     if schema >= NEW_NETS_SCHEMA:
         return
     if (version := read_net_version(path)) > 1:
@@ -224,26 +235,31 @@ def require_readable_net(path: Path, schema: int) -> None:
 
 
 def model_path_for_digest(sha256: str) -> str:
-    """The `model_path` that names a net on every node."""
+    """Return the `model_path` that names a net on every node."""
     return f"versions/{sha256}.pth"
 
 
 def missing_net_digest(folder: NodeFolder, model_path: str) -> str | None:
-    """The digest in a path such as `versions/DIGEST.pth`, if that net is not on this node; None otherwise."""
-    below = model_path.removeprefix(f"{folder.models}/").removeprefix(f"{folder.models.name}/")
-    named = VERSION.fullmatch(below)
-    return None if named is None or folder.net(named[1]).exists() else named[1]
+    """Return the digest in a path such as `versions/DIGEST.pth`, if that net is not on this node.
+
+    Returns None otherwise.
+    """
+    relative_path = model_path.removeprefix(f"{folder.models}/").removeprefix(f"{folder.models.name}/")
+    match = VERSION.fullmatch(relative_path)
+    return None if match is None or folder.net(match[1]).exists() else match[1]
 
 
 def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | None = None) -> Path:
-    """The file that a request means: `models/x.pth`, `x.pth` or a whole path; with a `key` also one of EXPERTS.
+    """Return the file that a request names as `models/x.pth`, `x.pth` or an absolute path.
 
-    InvalidArgumentError when it is not below `models/`.
+    With a `key`, the request may also name one of EXPERTS. Raises InvalidArgumentError if the file is outside `models/`
+    or too large, and StorageError if it does not exist.
     """
     if model_path in EXPERTS and key is not None:
         return expert_net_path(key, model_path)
     if not model_path.strip() or "\0" in model_path:
         raise InvalidArgumentError("model_path is empty; use a file in models/")
+
     models = folder.models.resolve()
     requested = Path(model_path)
     if not requested.is_absolute():
@@ -251,8 +267,9 @@ def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | Non
     try:
         path = requested.resolve()
         size_bytes = path.stat().st_size if path.is_file() else None
-    except (OSError, RuntimeError, ValueError):  # too long, a circle of links, no name at all
+    except (OSError, RuntimeError, ValueError):  # a path that is too long, a loop of links, or an invalid name
         raise InvalidArgumentError(f"{model_path[:TEXT_CHARS_MAX]!r} is not a path") from None
+
     if models not in path.parents:
         raise InvalidArgumentError(f"{model_path!r} is not inside {folder.models}; copy the net there")
     if size_bytes is None:

@@ -11,7 +11,7 @@ RECENT_REIGNS = 8  # per game: a canonical file holds a former champion until th
 
 
 def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:
-    """The rating of a net, for a list with the built-in players, which are on the ladder."""
+    """Return a net's rating for a list of players. Only ratings on the ladder compare with the built-in players."""
     if (rating := learner.ladder_ratings.get(sha256)) is not None:
         result = rating.vs_bundled
         return PlayerRating(
@@ -23,7 +23,7 @@ def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:
 
 
 def recent_champion_ratings(learners: Iterable[Learner]) -> dict[str, PlayerRating]:
-    """The ratings of the latest champions by digest, in the games that have a rating on the ladder."""
+    """Return the ratings of the latest champions by digest, in the games that have a rating on the ladder."""
     return {
         reign.sha256: build_player_rating(learner, reign.sha256)
         for learner in learners
@@ -33,7 +33,7 @@ def recent_champion_ratings(learners: Iterable[Learner]) -> dict[str, PlayerRati
 
 
 def champion_strength_conditions(game: str, rating: PlayerRating) -> Iterator[Condition]:
-    """What callers of `/move` should know about the champion of a game."""
+    """Yield the conditions that tell callers of `/move` that a game's champion is weak or unmeasured."""
     if rating.vs_bundled is None:
         yield Condition(
             type=ConditionType.CHAMPION_UNMEASURED,
@@ -62,7 +62,7 @@ def champion_strength_conditions(game: str, rating: PlayerRating) -> Iterator[Co
 
 
 def node_strength_conditions(learners: Iterable[Learner]) -> Iterator[Condition]:
-    """The same for a node's `/health`, as information: weak champions are normal early in training."""
+    """Yield all champions' strength conditions for `/health`, as INFO: weak champions are normal early in training."""
     for learner in learners:
         reign = learner.current_reign
         if reign is None:
@@ -72,7 +72,7 @@ def node_strength_conditions(learners: Iterable[Learner]) -> Iterator[Condition]
 
 
 def _has_weak_predecessor(learner: Learner, sha256: str) -> bool:
-    """Whether the latest rated champion before this one was weaker than the bundled net."""
+    """Return whether the latest rated champion before this one was weaker than the bundled net."""
     for reign in dropwhile(lambda reign: reign.sha256 != sha256, reversed(learner.reigns)):
         if (rating := learner.ladder_ratings.get(reign.sha256)) is not None:
             return rating.vs_bundled.is_weaker

@@ -25,13 +25,13 @@ from ringrift_core.serving.move_request import CANCEL, WorkerTask
 from ringrift_core.serving.schemas import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
-PENDING_MAX = 512  # requests for each worker
+PENDING_MAX = 512  # limit on open requests per worker
 UNEVEN_MAX = 2  # a worker keeps its games while it has at most this many times the open requests of the idlest one
-WAIT_S = 30.0  # of a request for a worker that is starting
-START_S = 3600.0  # of a worker: the first one on a machine compiles the rules
-HANG_S = MS_MAX / 1000 + 60.0  # for one response
-PAUSE_S = 1.0  # before a failed worker is started again
-NODE_NICE = 10  # as jobs
+WAIT_S = 30.0  # how long a request waits for a worker that is starting
+START_S = 3600.0  # how long a worker may take to start; the first one on a machine compiles the rules
+HANG_S = MS_MAX / 1000 + 60.0  # a worker that takes longer for one response is restarted
+PAUSE_S = 1.0  # delay before a failed worker is restarted
+NODE_NICE = 10  # the same niceness as jobs have
 
 logger = logging.getLogger(__name__)
 
@@ -70,7 +70,7 @@ class MoveWorkerPool:
         on_demand: bool = False,
         command: Sequence[str] = COMMAND,
     ) -> None:
-        """`on_demand`: workers run only while there are requests, and yield to other programs as jobs do."""
+        """Create a pool of `count` workers. With `on_demand`, they run only while needed, at the priority of jobs."""
         self.count = count
         self._command = (*command, device, str(NODE_NICE if on_demand else 0))
         self._variables = {DEVICES_VAR: ""} if device == "cpu" else {}
@@ -90,8 +90,8 @@ class MoveWorkerPool:
 
     @property
     def pids(self) -> list[int]:
-        """The workers that take requests now."""
-        return [it.process.pid for it in self._ready]
+        """The process ids of the workers that accept requests now."""
+        return [worker.process.pid for worker in self._ready]
 
     async def wait_until_ready(self) -> None:
         """Wait until a worker takes requests."""
@@ -102,10 +102,10 @@ class MoveWorkerPool:
     async def request(
         self, task: WorkerTask, content: bytes, champion: ChampionCheckpoint | None = None, game: int = 0
     ) -> WorkerHttpResponse:
-        """The response of a worker; `game` is any number that the requests of one game have in common.
+        """Send a request to a worker and return its response. Cancelling the call stops the search.
 
-        BusyError when too many requests are open, StorageError when no worker responds. Cancelling the call stops the
-        search.
+        `game` is any number that the requests of one game have in common. Raises BusyError if too many requests are
+        open, and StorageError if no worker responds.
         """
         async with self._acquire_worker(game) as worker:
             if champion is not None and worker.champions.get(champion.game) != champion.sha256:
@@ -119,15 +119,20 @@ class MoveWorkerPool:
                 raise
 
     async def load_champion(self, champion: ChampionCheckpoint) -> WorkerHttpResponse:
-        """Have a worker load a net: the response is a `ServedPlayer`, or why it is unusable. Errors as `request`."""
+        """Have a worker load a net. The response is a `ServedPlayer`, or says why the net is unusable.
+
+        Raises the same errors as `request`.
+        """
         async with self._acquire_worker(0) as worker:
             return await self._await_response(worker, self._send_net(worker, champion))
 
     @asynccontextmanager
     async def _acquire_worker(self, game: int) -> AsyncIterator[_Worker]:
         pending = sum(len(worker.pending) for worker in self._ready)  # includes unconfirmed cancellations
-        if max(self.open_requests, pending) >= (limit := PENDING_MAX * self.count):
+        limit = PENDING_MAX * self.count
+        if max(self.open_requests, pending) >= limit:
             raise BusyError(f"the server is at its limit of {limit} concurrent requests; try again")
+
         self.open_requests += 1
         try:
             try:
@@ -135,7 +140,8 @@ class MoveWorkerPool:
                     await self.wait_until_ready()
             except TimeoutError:
                 raise StorageError("the game engine is still starting; try again in a minute") from None
-            usual, idlest = self._ready[game % len(self._ready)], min(self._ready, key=lambda it: len(it.pending))
+            usual = self._ready[game % len(self._ready)]
+            idlest = min(self._ready, key=lambda worker: len(worker.pending))
             yield usual if len(usual.pending) <= UNEVEN_MAX * len(idlest.pending) else idlest
         finally:
             self.open_requests -= 1
@@ -153,7 +159,8 @@ class MoveWorkerPool:
         loop = asyncio.get_running_loop()
         response = loop.create_future()
         watchdog = loop.call_later(HANG_S, self._abort_hung_worker, worker)
-        request = worker.pending[number] = _PendingRequest(response, watchdog)
+        request = _PendingRequest(response, watchdog)
+        worker.pending[number] = request
         return await request.response
 
     def _abort_hung_worker(self, worker: _Worker) -> None:
@@ -182,13 +189,14 @@ class MoveWorkerPool:
                 await asyncio.sleep(PAUSE_S)
 
     async def _dispatch_responses(self, worker: _Worker) -> None:
-        """Handle the responses of a worker until it is idle; StorageError when it fails."""
+        """Handle the responses of a worker until it is idle. Raises StorageError if it fails."""
         try:
             async with asyncio.timeout(START_S):
                 await _read_response(worker.process.reader, await worker.process.reader.readline())
             self._ready.append(worker)
             self._wanted.clear()
             self._any_ready.set()
+
             while (header := await self._read_response_header(worker)) is not None:
                 number, response = await _read_response(worker.process.reader, header)
                 if (request := worker.pending.pop(number, None)) is not None:
@@ -196,13 +204,13 @@ class MoveWorkerPool:
                     if not request.response.done():
                         request.response.set_result(response)
         except (ValueError, OSError, asyncio.IncompleteReadError):
-            where = "" if self._log is None else f"; see {self._log}"
-            raise StorageError(f"worker {worker.process.pid} has failed{where}") from None
+            log_hint = "" if self._log is None else f"; see {self._log}"
+            raise StorageError(f"worker {worker.process.pid} has failed{log_hint}") from None
         finally:
             self._remove_worker(worker)
 
     async def _read_response_header(self, worker: _Worker) -> bytes | None:
-        """The first line of the next response; None when the worker is no longer needed."""
+        """Return the first line of the next response, or None when the worker is no longer needed."""
         if not self._on_demand:
             return await worker.process.reader.readline()
         while True:
@@ -213,7 +221,7 @@ class MoveWorkerPool:
                 return None
 
     def _remove_worker(self, worker: _Worker, cause: str = "has stopped") -> None:
-        self._ready = [it for it in self._ready if it is not worker]
+        self._ready = [other for other in self._ready if other is not worker]
         if not self._ready:
             self._any_ready.clear()
         for request in worker.pending.values():

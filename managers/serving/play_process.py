@@ -27,9 +27,9 @@ LOG_FILE = "play.log"
 MB = 1 << 20
 IDLE_S = 300.0  # idle time after which the process is stopped
 PLAYING_S = 3600.0  # the same after a request about a game in play: people think, or have lunch
-CHECK_S = 10.0  # between two checks whether it is idle or hangs
-HANG_S = 90.0  # for one response
-WAITING_MAX = 64  # requests
+CHECK_S = 10.0  # interval between checks whether the process is idle or hanging
+HANG_S = 90.0  # the process is restarted if one response takes longer
+WAITING_MAX = 64  # limit on requests that wait for a response
 END_S = 5.0
 ARCHIVE_REQUESTS = frozenset({"games", "live", "game", "against", "lesson", "study"})  # not about a game in play
 
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 
 
 def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessClient":
-    """The client of the process for the games in a node's folder."""
+    """Create the client of a play process that serves the games in a node's folder."""
     options = {
         "node": settings.node.node_id,
         "games": str(folder.games),
@@ -65,14 +65,14 @@ class PlayProcessClient:
     """Sends requests to the process; its service runs it while there are any."""
 
     def __init__(self, settings: Mapping[str, object], logs: Path, command: Sequence[str] = COMMAND) -> None:
-        """`settings` are those of ringrift_core/play/__main__.py; `logs`: the folder of its log."""
+        """Create a client. `settings` go to ringrift_core/play/__main__.py, whose log is written into `logs`."""
         self._command = (*command, json.dumps(settings))
         self._log = logs / LOG_FILE
-        self._pending: deque[_PendingRequest] = deque()  # that have no response yet
+        self._pending: deque[_PendingRequest] = deque()  # requests without a response yet
         self._has_requests = asyncio.Event()
         self._writer: asyncio.StreamWriter | None = None
-        self.pid: int | None = None  # of the process, while it runs
-        self._ends_at = 0.0  # when the process is idle
+        self.pid: int | None = None  # None while no process is running
+        self._ends_at = 0.0  # when the process will count as idle
         self._responded_at = 0.0
 
     @property
@@ -81,13 +81,18 @@ class PlayProcessClient:
         return Service(name="PLAY", run=self._run_process_on_demand, stop_timeout_s=3 * END_S)
 
     async def request(self, what: str, **arguments: object) -> WorkerHttpResponse:
-        """Send a request, starting the process if necessary; StorageError if it fails, TimeoutError if it hangs."""
+        """Send a request, starting the process if necessary.
+
+        Raises StorageError if it fails, and TimeoutError if it hangs.
+        """
         if len(self._pending) >= WAITING_MAX:
             raise StorageError("too many game requests; try again")
+
         now = time.monotonic()
         if not self._pending:
             self._responded_at = now
         self._ends_at = max(self._ends_at, now + (IDLE_S if what in ARCHIVE_REQUESTS else PLAYING_S))
+
         line = json.dumps({"do": what, **arguments}).encode() + b"\n"
         request = _PendingRequest(line, asyncio.get_running_loop().create_future())
         self._pending.append(request)
@@ -119,12 +124,13 @@ class PlayProcessClient:
                 except StorageError as error:
                     self._fail_pending_requests(str(error))  # at once: ending the process may take some seconds
                 finally:
-                    self.pid = self._writer = None
+                    self.pid = None
+                    self._writer = None
         except StorageError as error:
             self._fail_pending_requests(str(error))
 
     async def _dispatch_responses(self, reader: asyncio.StreamReader) -> None:
-        """Handle responses until the process is idle; StorageError when it fails."""
+        """Handle responses until the process is idle. Raises StorageError if it fails."""
         while True:
             try:
                 async with asyncio.timeout(CHECK_S):
@@ -138,6 +144,7 @@ class PlayProcessClient:
                 continue
             except ConnectionError:
                 header = b""
+
             try:
                 status, size = map(int, header.split())
                 content = await reader.readexactly(size)

@@ -28,9 +28,10 @@ class SocketProcess(NamedTuple):
 async def open_socket_process(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
 ) -> AsyncIterator[SocketProcess]:
-    """The process, with one thread and without secrets, until the block ends; StorageError if it cannot be started.
+    """Run a worker process until the block ends. Raises StorageError if it cannot be started.
 
-    Its standard error goes to `log`, or without one to ours. It is killed if it still runs `end_s` after the block.
+    Its standard error goes to `log`, or else to this process's. It is killed if it is still running `end_s` after the
+    block.
     """
     stack = AsyncExitStack()
     try:
@@ -43,13 +44,13 @@ async def open_socket_process(
 async def _spawn_and_connect(
     command: Sequence[str], variables: Mapping[str, str], log: Path | None, end_s: float
 ) -> AsyncIterator[SocketProcess]:
-    mine, theirs = socket.socketpair()
+    parent_end, child_end = socket.socketpair()
     try:
-        process = await asyncio.to_thread(_spawn, command, variables, log, theirs)
+        process = await asyncio.to_thread(_spawn, command, variables, log, child_end)
     except OSError as error:
-        mine.close()
+        parent_end.close()
         raise StorageError(f"cannot start the game process: {error.strerror}; free some memory") from error
-    reader, writer = await asyncio.open_unix_connection(sock=mine)
+    reader, writer = await asyncio.open_unix_connection(sock=parent_end)
     try:
         yield SocketProcess(process.pid, reader, writer)
     finally:

@@ -15,12 +15,12 @@ from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 
 NICE = 15
-STATE_S = 60.0  # for the node to send its state
-PROGRESS_S = 1.0  # between two progress lines
+STATE_S = 60.0  # how long the node may take to send its state
+PROGRESS_S = 1.0  # shortest interval between progress lines
 
 
 def main() -> None:
-    """Write the backup; exit code 1 if that fails, or EX_TEMPFAIL if the cause usually passes by itself."""
+    """Write the backup. Exits with 1 if that fails, or with EX_TEMPFAIL if the cause is usually temporary."""
     root, target = map(Path, sys.argv[1:])
     os.nice(NICE)
     try:
@@ -37,7 +37,8 @@ def _back_up(root: Path, target: Path) -> None:
 
     def report_progress() -> None:
         nonlocal reported_at
-        if (now := time.monotonic()) - reported_at >= PROGRESS_S:
+        now = time.monotonic()
+        if now - reported_at >= PROGRESS_S:
             reported_at = now
             sys.stderr.write("\n")
 

@@ -33,24 +33,24 @@ class DataFile:
 
     @property
     def paths(self) -> tuple[Path, ...]:
-        """What to copy. The manifest is last: a shard counts as complete once it has one."""
+        """The paths to copy, in order. A shard's manifest is last, because it marks the shard as complete."""
         return (self.path, self.path.with_suffix(MANIFEST_SUFFIX)) if self.kind == "shard" else (self.path,)
 
     def rebase_to_root(self, root: Path) -> "DataFile":
-        """The copy of this file in a backup or a restored folder, which need not exist."""
+        """Return the copy of this file in a backup or a restored folder, which need not exist."""
         return DataFile(self.kind, root / self.name, self.name)
 
     def read_sizes(self) -> list[int]:
-        """The size of each of its paths in bytes; empty if one does not exist."""
+        """Return the size of each of its paths in bytes, or an empty result if one does not exist."""
         statuses = [stat_if_exists(path) for path in self.paths]
         return [status.st_size for status in statuses if status] if all(statuses) else []
 
     def shard_manifest_digest(self) -> str:
-        """The digest of a shard's manifest, which no file name covers; "" for other kinds."""
+        """Return the digest of a shard's manifest, which no file name covers, or "" for other kinds."""
         return (file_sha256(self.paths[-1]) or "") if self.kind == "shard" else ""
 
     def find_damage(self, checksum: str = "") -> str:
-        """Read the file, and compare it with its name and an earlier `checksum`; returns the fault, or ""."""
+        """Check the file against its name and an earlier `checksum`. Return what is wrong, or ""."""
         try:
             self._verify_content()
             if checksum and checksum != self.shard_manifest_digest():
@@ -60,7 +60,10 @@ class DataFile:
         return ""
 
     def copy_to(self, root: Path) -> bool:
-        """Copy the file into a backup or a restored folder; False if it has been deleted since it was listed."""
+        """Copy the file into a backup or a restored folder.
+
+        Returns False if it has been deleted since it was listed.
+        """
         copy = self.rebase_to_root(root)
         make_folder(copy.path.parent)
         return all(map(copy_atomic, self.paths, copy.paths))
@@ -80,7 +83,7 @@ class DataFile:
 
 
 def list_files(folder: NodeFolder) -> Iterator[DataFile]:
-    """The files of a data folder or a backup, nets first; StorageError if a folder cannot be listed."""
+    """Yield the files of a data folder or a backup, nets first. Raises StorageError if a folder cannot be listed."""
     for kind, suffix, source, target in _backed_up_folders():
         for path in list_folder(folder.root / source):
             if path.suffix == suffix and not path.name.startswith("."):
@@ -89,13 +92,13 @@ def list_files(folder: NodeFolder) -> Iterator[DataFile]:
 
 
 def list_backup_subfolders(root: Path) -> list[Path]:
-    """The existing folders of a backup or a restored folder that hold copies or lead to them."""
+    """Return the existing folders of a backup or a restored folder that hold copies or lead to them."""
     names = {name for *_, target in _backed_up_folders() for name in (target, *target.parents[:-1])}
     return [root / name for name in sorted(names) if stat_if_exists(root / name)]
 
 
 def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataFile]:
-    """The shards with the most recently played games, up to a total size; no game takes space twice."""
+    """Yield the newest shards up to a total size, leaving out those that a chosen merged shard contains."""
     ranked = []
     for shard in shards:
         if status := stat_if_exists(shard.path):
@@ -111,17 +114,19 @@ def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterato
                 rank = (manifest.header.created_at.timestamp(), len(parts), shard.name)
             ranked.append((rank, shard, status.st_size, parts))
     ranked.sort(key=lambda entry: entry[0], reverse=True)
+
     included = set[str]()
     for _, shard, shard_bytes, parts in ranked:
         if shard.path.stem not in included:
-            if (size_bytes := size_bytes - shard_bytes) < 0:
+            size_bytes -= shard_bytes
+            if size_bytes < 0:
                 return
             included.update((shard.path.stem, *parts))
             yield shard
 
 
 def _backed_up_folders() -> Iterator[tuple[Kind, str, Path, Path]]:
-    """Each kind with the suffix that marks a complete file, its folder on a node, and its folder in a backup."""
+    """Yield each kind of file, the suffix that marks it complete, its folder on a node, and its folder in a backup."""
     nets = LAYOUT.net("any").parent
     yield "net", ".pth", nets, nets
     for game in map(str, CONFIG_KEYS):

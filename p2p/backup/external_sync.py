@@ -27,15 +27,16 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.backup")
-POLL_S = 30.0  # between two checks for the drive
-BEAT_S = 10.0  # while files are copied, or the drive is slow to respond
-SILENT_BEATS_MAX = 180  # without progress, before the child is killed; counted, because the machine may sleep
-COPY_MAX_S = 7 * 86_400.0  # the first backup of a large node to a slow drive
+POLL_S = 30.0  # interval between checks for the drive
+BEAT_S = 10.0  # interval of the service's heartbeat while files are copied, or while the drive is slow to respond
+# The child is killed after this many beats without progress; not timed, because the machine may sleep
+SILENT_BEATS_MAX = 180
+COPY_MAX_S = 7 * 86_400.0  # long enough for the first backup of a large node to a slow drive
 HOUR_S = 3600.0
-RETRY_S = 600.0  # after a backup that failed, unless the interval is shorter
-POSTPONED_MAX = 10  # attempts in a row, one for each check, before a temporary cause counts as a failure
-MISSED_MAX = 24  # intervals, but at most as many hours, for which the drive may be disconnected without a warning
-LINES_MAX = 5  # of the child's output that are logged
+RETRY_S = 600.0  # delay after a failed backup, unless the backup interval is shorter
+POSTPONED_MAX = 10  # a temporary cause counts as a failure once it has postponed this many attempts in a row
+MISSED_MAX = 24  # the drive may be absent without a warning for this many intervals, or hours if that is less
+LINES_MAX = 5  # how many last lines of the child's output are logged
 BACKUP = DutySpec(
     "backup",
     ConditionType.BACKUP_STALLED,
@@ -53,7 +54,7 @@ class BackupScheduler:
     def __init__(
         self, data_dir: Path, target: Path, hours: float, role: ExclusiveRole, clock: Clock, duties: DutyRegistry
     ) -> None:
-        """`hours` lie between two backups. The holder of `role` writes, since several nodes may share the folder."""
+        """Schedule a backup every `hours`. Only the holder of `role` writes, since nodes may share the folder."""
         self._folder = NodeFolder(data_dir)
         self._target = target
         self._interval_s = HOUR_S * hours
@@ -63,7 +64,7 @@ class BackupScheduler:
         # In a shared folder the backup may always be recent, yet lack this node's games.
         self._due_at = clock() + self._interval_s
         self._has_tried = False
-        self._attempts = 0  # since the last success
+        self._attempts = 0  # failed attempts since the last success
         self._disconnected = ""  # why the folder is not available
         self._is_drive_known = False  # a folder that was never there may be mistyped, so it gets no day of grace
 
@@ -73,7 +74,7 @@ class BackupScheduler:
         return Service(name="EXTERNAL_SYNC", run=self._run, progress_s=10 * POLL_S)
 
     def missing_drive_conditions(self, node: str) -> Iterator[Condition]:
-        """A notice while the drive is disconnected; the duty warns if that lasts."""
+        """Yield a notice while the drive is disconnected. The duty warns if that lasts."""
         if self._disconnected:
             yield Condition(
                 type=ConditionType.BACKUP_DRIVE_MISSING,
@@ -99,7 +100,8 @@ class BackupScheduler:
         await every(POLL_S, lambda: self.back_up_if_due(beat), timeout_s=COPY_MAX_S, beat=beat)
 
     def _overdue_after_s(self) -> float:
-        grace_s = min(self._interval_s, HOUR_S) * (MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1)
+        grace_periods = MISSED_MAX - 1 if self._disconnected and self._is_drive_known else 1
+        grace_s = min(self._interval_s, HOUR_S) * grace_periods
         return self._interval_s + grace_s + 2 * POLL_S
 
     async def _is_due(self, beat: Beat) -> bool:
@@ -107,10 +109,12 @@ class BackupScheduler:
         inspection = asyncio.ensure_future(asyncio.to_thread(self._inspect_drive))
         while not (await asyncio.wait({inspection}, timeout=BEAT_S))[0]:
             beat()
+
         was_disconnected = bool(self._disconnected)
         self._disconnected, written_at = inspection.result()
         if self._disconnected:
             return False
+
         if was_disconnected:
             self._duty.record_progress()  # the shorter deadline starts now
         if written_at is not None and not self._has_tried:
@@ -119,7 +123,7 @@ class BackupScheduler:
         return self._clock() >= self._due_at or (is_old and not self._has_tried)
 
     def _inspect_drive(self) -> tuple[str, float | None]:
-        """Why the folder is not available, or ""; and when its backup was written, if it has one."""
+        """Return why the folder is unavailable ("" if it is available), and when its backup was written (or None)."""
         is_present = exists(self._target)
         unmounted = describe_unmounted_drive(self._folder, self._target)
         self._is_drive_known |= is_present or bool(unmounted)
@@ -129,16 +133,21 @@ class BackupScheduler:
         return unmounted, header.st_mtime if header else None
 
     async def _acquire_writer_role(self) -> bool:
-        """Take the role or renew its lease; False if another node has it. Without a majority a backup matters most."""
+        """Take the writer's role or renew its lease. Return False only if another node has it.
+
+        Failing to get the role for lack of a majority does not stop the backup, which matters most then.
+        """
         await self._role.acquire()
         return self._role.other_holder is None
 
     def _record_result(self, exit_code: int, lines: Sequence[str]) -> None:
-        self._has_tried, self._attempts = True, self._attempts + 1 if exit_code else 0
+        self._has_tried = True
+        self._attempts = self._attempts + 1 if exit_code else 0
         if exit_code == os.EX_TEMPFAIL and self._attempts <= POSTPONED_MAX:
             self._due_at = self._clock()
             logger.info("EXTERNAL_SYNC: postponing the backup: %s", "; ".join(lines))
             return
+
         if exit_code:
             lines = lines or [f"its process ended with exit code {exit_code}"]
             self._duty.record_failure(lines[-1])
@@ -149,7 +158,7 @@ class BackupScheduler:
             logger.warning("EXTERNAL_SYNC: %s", line)
 
     async def _run_backup_process(self, beat: Beat) -> tuple[int, Sequence[str]]:
-        """Run the child process; returns its exit code and its last lines."""
+        """Run the child process, and return its exit code and its last lines."""
         command = [*COMMAND, str(self._folder.root), str(self._target)]
         process = await start_child_async(command, is_worker=True, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
         lines = deque[str](maxlen=LINES_MAX)

@@ -24,7 +24,10 @@ class BackupHeader(BaseModel):
 
 
 def read_backup_header(backup: Path) -> BackupHeader | None:
-    """The description of a backup; None if the folder has none. RingriftError if it is of another version."""
+    """Return the description of a backup, or None if the folder has none.
+
+    Raises RingriftError if it is of another version.
+    """
     path = backup / HEADER
     if not exists(path):
         return None

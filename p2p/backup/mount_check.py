@@ -29,7 +29,7 @@ class KnownMountPoints(BaseModel):
 
 
 def describe_unmounted_drive(folder: NodeFolder, target: Path) -> str:
-    """A message if `target` belongs on a drive that is not mounted, else ""."""
+    """Return a message if `target` belongs on a drive that is not mounted, else ""."""
     if not exists(target / HEADER):
         for mount_point in _read_mount_points(folder):
             if target.resolve().is_relative_to(mount_point) and not os.path.ismount(mount_point):
@@ -45,9 +45,9 @@ def record_mount_point(folder: NodeFolder, target: Path) -> None:
     target = target.resolve()
     mount_point = next(filter(os.path.ismount, (target, *target.parents)))
     try:
-        known = _read_mount_points(folder)
-        if mount_point not in known and not folder.root.resolve().is_relative_to(mount_point):
-            drives = KnownMountPoints(mount_points=(*known, mount_point))
+        mount_points = _read_mount_points(folder)
+        if mount_point not in mount_points and not folder.root.resolve().is_relative_to(mount_point):
+            drives = KnownMountPoints(mount_points=(*mount_points, mount_point))
             write_atomic(folder.backup_drives, drives.model_dump_json().encode())
     except StorageError as error:  # a node whose disk is full or failing needs its backup most
         logger.warning("later backups will not notice if %s is not mounted: %s", mount_point, error)

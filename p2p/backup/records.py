@@ -44,13 +44,13 @@ class BackupRecords(BaseModel):
     unrated: dict[Game, dict[str, str]] = Field(default_factory=dict)  # why a match does not count, by stem
 
     def is_withdrawn(self, file: DataFile) -> bool:
-        """Whether a file is a shard of a withdrawn guest."""
+        """Return whether a file is a shard of a withdrawn guest."""
         withdrawal = self.withdrawals.get(self.producers.get(file.path.stem, ""))
-        return withdrawal is not None and bool(withdrawal.why)
+        return withdrawal is not None and withdrawal.is_withdrawn
 
 
 class _RecordsFile(BaseModel):
-    """It holds its own checksum, so that one atomic write replaces both."""
+    """The envelope of records.json. It includes the checksum, so that one atomic write replaces both."""
 
     format: Literal["ringrift.backup-records/1"] = "ringrift.backup-records/1"
     sha256: str
@@ -58,7 +58,10 @@ class _RecordsFile(BaseModel):
 
 
 def read_records(backup: Path) -> BackupRecords | None:
-    """The records of a backup; None if it has none, as before 0.5.0. StorageError if they cannot be read."""
+    """Return the records of a backup, or None if it has none, as before 0.5.0.
+
+    Raises StorageError if they cannot be read.
+    """
     path = backup / RECORDS
     if not exists(path):
         return None
@@ -73,25 +76,29 @@ def read_records(backup: Path) -> BackupRecords | None:
 
 
 def update_records(folder: NodeFolder, state: ClusterState, backup: Path) -> BackupRecords:
-    """Add what a node knows to the records of a backup; StorageError if either cannot be read."""
+    """Add what a node knows to the records of a backup. Raises StorageError if either cannot be read."""
     try:
         stored = read_records(backup)
     except UnreadableError:
         raise
     except StorageError as error:  # it may hold what only other nodes knew, so a person decides
         raise StorageError(f"{error}; delete it, then back up every node that uses this folder") from error
-    earlier = stored or BackupRecords()
-    ledgers = filter(None, (_read_intact_ledger(folder), earlier.ledger))
-    unrated = dict(earlier.unrated)
+
+    earlier_records = stored or BackupRecords()
+    ledgers = filter(None, (_read_intact_ledger(folder), earlier_records.ledger))
+    unrated = dict(earlier_records.unrated)
     for game in state.learners:
         if matches := read_rating_exclusions(folder.results(game)):
             unrated[game] = unrated.get(game, {}) | matches
     records = BackupRecords(
         ledger=max(ledgers, key=lambda ledger: ledger.updated_at, default=None),
-        withdrawals=merge_withdrawals(replicated_withdrawals(state), read_withdrawals(folder), earlier.withdrawals),
-        producers=earlier.producers | GuestShardLog.read_producers(folder.guest_games),
+        withdrawals=merge_withdrawals(
+            replicated_withdrawals(state), read_withdrawals(folder), earlier_records.withdrawals
+        ),
+        producers=earlier_records.producers | GuestShardLog.read_producers(folder.guest_games),
         unrated=unrated,
     )
+
     if records != stored:
         content = records.model_dump(mode="json")
         file = _RecordsFile(sha256=_checksum(content), records=content)
@@ -113,7 +120,10 @@ def restore_guest_records(records: BackupRecords, files: list[DataFile], folder:
 
 
 def _read_intact_ledger(folder: NodeFolder) -> Ledger | None:
-    """A damaged ledger must not keep nets and games out of the backup, which fails later if it needs this one."""
+    """Read the node's rental ledger, or return None if it is damaged.
+
+    A damaged ledger must not keep nets and games out of the backup. If the backup needs the ledger, it fails later.
+    """
     try:
         return read_ledger(folder.rental)
     except UnreadableError:

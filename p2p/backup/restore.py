@@ -35,7 +35,7 @@ from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
-CLIENT = "restore"  # of the commands that take the old nodes out
+CLIENT = "restore"  # client name of the commands that remove the old nodes
 SNAPSHOTS = 2  # as many as a log keeps, in case one becomes unreadable
 EMPTY_RECORD = b"restored"  # a snapshot follows a record; this one changes nothing
 
@@ -44,49 +44,56 @@ EMPTY_RECORD = b"restored"  # a snapshot follows a record; this one changes noth
 class RestoreResult:
     """The result of a restore."""
 
-    cluster_id: str  # of the new cluster
-    copied: int  # files
+    cluster_id: str  # the id of the new cluster
+    copied: int  # number of files
     damaged: tuple[str, ...]  # what was left out, and why
-    games: tuple[str, ...]  # that the old cluster has learned
+    games: tuple[str, ...]  # the games that the old cluster has trained
     has_settings: bool = False  # whether the backup includes the cluster's settings, and so its list of games
-    spent_dollars: float | None = None  # that count against the budget; None: nothing was ever rented
-    rented_machines: tuple[str, ...] = ()  # of the old cluster, which the new one destroys
+    spent_dollars: float | None = None  # spending that counts against the budget; None if nothing was ever rented
+    rented_machines: tuple[str, ...] = ()  # the old cluster's machines, which the new one destroys
 
 
 def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult:
-    """Fill a folder from a backup; blocks on the disk. Rented machines are charged until `now`, in unix seconds.
+    """Fill a folder from a backup.
 
-    RingriftError if the backup is missing, or if a node has already used the folder. StorageError if a disk fails, or
-    if the state in the backup is damaged.
+    Blocks on the disk. Rented machines are charged until `now`, in unix seconds. Raises RingriftError if the backup is
+    missing, or if a node has already used the folder. Raises StorageError if a disk fails, or if the state in the
+    backup is damaged.
     """
     if any(map(exists, (folder.node_state, folder.log, folder.key))):
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
     contents = read_verified_contents(backup)
+
     make_writable_folder(folder.root)
     copied = _copy_missing(_drop_superseded_shards(contents.files), folder.root)
     copy_spending_if_newer(NodeFolder(contents.root), folder)
     restore_guest_records(contents.records, contents.files, folder)
     ledger = _restore_ledger(contents, folder, max(now, contents.header.at, contents.state.now))
-    if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
+
+    # If the drive has gone meanwhile, its files have only seemed to be damaged.
+    latest_header = read_backup_header(contents.root)
+    if latest_header is None:
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
-    new = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES), contents.records.withdrawals)
-    earlier = (path.name.partition("-")[0] for path in list_folder(contents.root / PREVIOUS))
-    write_lineage(folder, new.cluster_id, {latest.cluster_id, *earlier})
-    _write_initial_state_log(folder, StateMachine().dump(new))
-    games = sorted(game for game, learner in new.learners.items() if learner.nets or learner.total_data.games)
+
+    new_state = build_new_cluster_state(contents.state, secrets.token_hex(ID_BYTES), contents.records.withdrawals)
+    earlier_ids = (path.name.partition("-")[0] for path in list_folder(contents.root / PREVIOUS))
+    write_lineage(folder, new_state.cluster_id, {latest_header.cluster_id, *earlier_ids})
+    _write_initial_state_log(folder, StateMachine().dump(new_state))
+
+    games = sorted(game for game, learner in new_state.learners.items() if learner.nets or learner.total_data.games)
     return RestoreResult(
-        cluster_id=new.cluster_id,
+        cluster_id=new_state.cluster_id,
         copied=copied,
         damaged=tuple(contents.problems),
         games=tuple(games),
-        has_settings=new.settings is not None,
+        has_settings=new_state.settings is not None,
         spent_dollars=ledger.spent_dollars if ledger else None,
         rented_machines=tuple(ledger.rentals) if ledger else (),
     )
 
 
 def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
-    """Whether the cluster of a node was restored or recovered from another one.
+    """Return whether the cluster of a node was restored or recovered from another one.
 
     Only its first node has the lineage. The others can tell by the games that the cluster has inherited.
     """
@@ -95,19 +102,20 @@ def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id
 
 
 def build_new_cluster_state(state: ClusterState, cluster_id: str, withdrawn: Collection[str] = ()) -> ClusterState:
-    """The state without the old nodes: their jobs wait in the queue, and their games still count.
+    """Return the state without the old nodes: their jobs wait in the queue, and their games still count.
 
     The seq leaps ahead, so that old results and launch requests are never taken for new ones.
     """
-    alone = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
+    new_state = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
-        envelope = CommandEnvelope(client=CLIENT, sequence=number, at=alone.now, body=RemoveMember(node=node))
-        alone, _ = apply(alone, envelope)
+        envelope = CommandEnvelope(client=CLIENT, sequence=number, at=new_state.now, body=RemoveMember(node=node))
+        new_state, _ = apply(new_state, envelope)
     learners = {
-        game: _merge_node_data_counts(learner, state.cluster_id, withdrawn) for game, learner in alone.learners.items()
+        game: _merge_node_data_counts(learner, state.cluster_id, withdrawn)
+        for game, learner in new_state.learners.items()
     }
-    leap = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": alone.seq + SEQ_LEAP}
-    return alone.model_copy(update=leap)
+    new_fields = {"cluster_id": cluster_id, "learners": learners, "answered": {}, "seq": new_state.seq + SEQ_LEAP}
+    return new_state.model_copy(update=new_fields)
 
 
 def _restore_ledger(contents: BackupContents, folder: NodeFolder, now: float) -> Ledger | None:
@@ -136,7 +144,8 @@ def _drop_superseded_shards(files: list[DataFile]) -> list[DataFile]:
     shards = {file.path for file in files if file.kind == "shard"}
     redundant = set[Path]()
     for shard in shards:
-        if parts := shards.intersection(shard.with_stem(part.stem) for part in read_manifest(shard).parts):
+        named_parts = (shard.with_stem(part.stem) for part in read_manifest(shard).parts)
+        if parts := shards.intersection(named_parts):
             with suppress(ShardError):  # its parts are restored, too
                 redundant.update(map(shard.with_stem, find_contained_shards(shard, parts)))
     return [file for file in files if file.path not in redundant]
@@ -154,9 +163,9 @@ def _copy_missing(files: list[DataFile], root: Path) -> int:
 
 
 def _write_initial_state_log(folder: NodeFolder, snapshot: bytes) -> None:
-    """Write the log of a single-node cluster that starts from a state; the write is atomic."""
+    """Write the log of a single-node cluster that starts from a state. The write is atomic."""
     staged = folder.log.with_name(f"{folder.log.name}.new")
-    shutil.rmtree(staged, ignore_errors=True)  # of a restore that was interrupted
+    shutil.rmtree(staged, ignore_errors=True)  # left by an interrupted restore
     make_folder(staged)
     log = DurableLog(DiskFolder(staged))
     log.recover()

@@ -23,7 +23,7 @@ from ringrift_core.storage import exists, read_bounded
 
 INVENTORY = "inventory.json"
 PREVIOUS = "previous"  # has a folder for each earlier cluster, and for each earlier schema
-FILE_BYTES_MAX = 1 << 30  # of the state and of the inventory
+FILE_BYTES_MAX = 1 << 30  # size limit of the state and of the inventory
 
 
 class BackupInventory(BaseModel):
@@ -55,14 +55,14 @@ class BackupVerification:
 
     cluster_id: str
     at: float  # when the backup was made, in unix seconds
-    files: int  # intact ones
+    files: int  # number of intact files
     games: int
     problems: tuple[str, ...]
     has_inventory: bool  # without one, deleted games and results go unnoticed
 
 
 def verify_backup(backup: Path) -> BackupVerification:
-    """Read every file of a backup, and change nothing; errors as `read_verified_contents`."""
+    """Check every file of a backup without changing it. Raises the same errors as `read_verified_contents`."""
     contents = read_verified_contents(backup)
     games: dict[str, int] = {}
     for manifest in (read_manifest(file.path) for file in contents.files if file.kind == "shard"):
@@ -78,10 +78,11 @@ def verify_backup(backup: Path) -> BackupVerification:
 
 
 def read_verified_contents(backup: Path) -> BackupContents:
-    """Check every file of a backup; RingriftError if nothing can be restored from it."""
+    """Check every file of a backup. Raises RingriftError if nothing can be restored from it."""
     header = read_backup_header(backup)
     if header is None:
         raise RingriftError(f"{backup} does not contain a backup: it has no {HEADER}")
+
     # In the reverse order of writing, so that a backup that is being updated does not seem damaged.
     snapshot = read_bounded(backup / STATE, FILE_BYTES_MAX)
     problems = list[str]()
@@ -96,6 +97,7 @@ def read_verified_contents(backup: Path) -> BackupContents:
         state = StateMachine().load(snapshot)
     except StorageError as error:
         raise StorageError(f"{backup / STATE}: {error}") from error
+
     folder = NodeFolder(_find_files_root(backup))
     intact = list[DataFile]()
     expected = dict(inventory.files) if inventory else {}
@@ -105,14 +107,16 @@ def read_verified_contents(backup: Path) -> BackupContents:
         else:
             intact.append(file)
     problems += [f"{folder.root / name}: missing or incomplete" for name in expected]
+
     try:
         records = _require_records(folder.root, inventory)
     except StorageError as error:
         problems.append(str(error))
         records = BackupRecords(withdrawals=replicated_withdrawals(state))
-        if any(withdrawal.why for withdrawal in records.withdrawals.values()):
+        if any(withdrawal.is_withdrawn for withdrawal in records.withdrawals.values()):
             problems.append(f"{folder.fetched}: without {RECORDS}, these games cannot be told from withdrawn ones")
             intact = [file for file in intact if file.kind != "shard"]
+
     nets = {file.path.stem for file in intact if file.kind == "net"}
     problems += describe_missing(state, nets, records.ledger)
     usable = [file for file in intact if not records.is_withdrawn(file)]
@@ -127,7 +131,7 @@ def _require_records(root: Path, inventory: BackupInventory | None) -> BackupRec
 
 
 def read_inventory(backup: Path) -> BackupInventory | None:
-    """The inventory; None for a backup from before 0.4.0. StorageError if it cannot be read."""
+    """Return the inventory, or None for a backup from before 0.4.0. Raises StorageError if it cannot be read."""
     path = backup / INVENTORY
     try:
         return BackupInventory.model_validate_json(read_bounded(path, FILE_BYTES_MAX)) if exists(path) else None
@@ -136,6 +140,6 @@ def read_inventory(backup: Path) -> BackupInventory | None:
 
 
 def _find_files_root(backup: Path) -> Path:
-    """The backup of a previous cluster shares the files of the backup that contains it."""
+    """Return the folder with a backup's files. One in `previous/` shares those of the backup that contains it."""
     parent = backup.resolve().parent
     return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEADER) else backup

@@ -47,7 +47,7 @@ class MissingChampionError(StorageError):
 class BackupReport:
     """The result of a backup."""
 
-    copied: int  # files
+    copied: int  # number of files
     copied_bytes: int
     present: int  # files that an earlier backup has copied
     missing: tuple[str, ...]  # digests of retained nets (managers/essentials.py) that the backup lacks
@@ -75,28 +75,35 @@ def write_backup(
     games_bytes: int | None = None,
     progress: Callable[[], object] = lambda: None,
 ) -> BackupReport:
-    """Copy what is new into a backup; blocks on the disk, and calls `progress` for each file. `at` is unix seconds.
+    """Copy a node's new files and its state into a backup. Blocks on the disk.
 
-    `games_bytes`: only the newest games of this size; None: all. RingriftError if the folder has the backup of an
-    unrelated cluster. StorageError or OSError if a disk fails; the earlier backup is still usable then.
-    IncompleteBackupError or MissingChampionError if something that must survive is on neither the node nor the drive.
+    `at` is the backup's time in unix seconds. `games_bytes` limits the games to the newest ones of that total size.
+    `progress` is called for each file.
+
+    Raises RingriftError if the folder has the backup of an unrelated cluster, and StorageError or OSError if a disk
+    fails; the earlier backup is then still usable. Raises IncompleteBackupError or MissingChampionError if something
+    that must survive is on neither the node nor the drive.
     """
     if problem := describe_unmounted_drive(folder, target):
         raise StorageError(problem)
     if storage.exists(NodeFolder(target).node_state):
         raise RingriftError(f"{target} is the data folder of a node: choose another folder")
+
     storage.make_writable_folder(target)
     with lock_backup(target):
         record_mount_point(folder, target)
         header = read_backup_header(target)
         if header is not None and header.cluster_id != state.cluster_id:
             _archive_previous_cluster(folder, state, target, header)
-        elif header is not None and (stored := _read_stored_state(target, state.cluster_id)) is not None:
-            if _is_newer(stored, state):
+        elif header is not None:
+            stored = _read_stored_state(target, state.cluster_id)
+            if stored is not None and _is_newer(stored, state):
                 logger.warning("keeping the state in %s, which is newer than this node's", target)
                 state = stored
-            elif stored.schema_version < state.schema_version:  # the only way back to the earlier release
+            elif stored is not None and stored.schema_version < state.schema_version:
+                # This state is the only way back to the earlier release.
                 _archive_state(target, header, f"{stored.cluster_id}-schema{stored.schema_version}")
+
         writer = _BackupWriter(folder, target)
         update_records(folder, state, target)  # also now, so that an interrupted backup knows who made its shards
         copy_spending_if_newer(folder, NodeFolder(target))
@@ -123,10 +130,9 @@ def lock_backup(target: Path) -> Iterator[None]:
         else:
             for subfolder in list_backup_subfolders(target):
                 storage.remove_temporary_files(subfolder)
+            temp_prefixes = tuple(storage.TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY, RECORDS))
             for path in storage.list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(
-                    tuple(storage.TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY, RECORDS))
-                ):
+                if path.name.startswith(temp_prefixes):
                     path.unlink()
         yield
 
@@ -136,7 +142,7 @@ class _BackupWriter:
         self._folder = folder
         self._target = target
         self._devices = {path: path.stat().st_dev for path in (folder.root, target, target / LOCK)}
-        self._checksums = _read_inventory_checksums(target)  # of the intact files in the backup
+        self._checksums = _read_inventory_checksums(target)  # by name, for the intact files in the backup
         self._copied: dict[str, int] = {}  # sizes by name
         self._present = set[str]()
         self._damaged: dict[str, str] = {}
@@ -153,11 +159,15 @@ class _BackupWriter:
         """Copy a file and read it back, unless the backup has it or the node has deleted it."""
         name = file.name
         copy = file.rebase_to_root(self._target)
-        if name in self._present or name in self._copied or not (sizes := file.read_sizes()):
+        if name in self._present or name in self._copied:
+            return
+        sizes = file.read_sizes()
+        if not sizes:
             return
         if name in self._checksums and copy.read_sizes() == sizes:
             self._present.add(name)
             return
+
         if copy.find_damage(self._checksums.pop(name, "")):
             self._require_drives_mounted()
             if not file.copy_to(self._target):
@@ -185,6 +195,7 @@ class _BackupWriter:
                     f"the champion of {game} is missing or damaged on this node, so the backup keeps its earlier "
                     "state: try again later, or back up another node"
                 )
+
         for subfolder in list_backup_subfolders(self._target):
             storage.fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
@@ -199,6 +210,7 @@ class _BackupWriter:
             self._require_drives_mounted()
             storage.write_atomic(self._target / name, content)
             storage.fsync_folder(self._target)
+
         report = BackupReport(
             copied=len(self._copied),
             copied_bytes=sum(self._copied.values()),
@@ -211,7 +223,10 @@ class _BackupWriter:
         return report
 
     def _require_drives_mounted(self) -> None:
-        """Without its drive, the source would look empty, and the target would be created again on another disk."""
+        """Raise StorageError if the drive of the source or of the target is gone.
+
+        Without its drive, the source would look empty, and the target would be created again on another disk.
+        """
         for path, device in self._devices.items():
             status = storage.stat_if_exists(path)
             if status is None or status.st_dev != device:
@@ -229,7 +244,7 @@ def _select_files(folder: NodeFolder, games_bytes: int | None) -> Iterator[DataF
 
 
 def _read_inventory_checksums(target: Path) -> dict[str, str]:
-    """The inventory's entries, without the files that were deleted from the backup to make space."""
+    """Return the inventory's entries, without the files that were deleted from the backup to make space."""
     try:
         inventory = read_inventory(target)
     except StorageError as error:
@@ -240,7 +255,7 @@ def _read_inventory_checksums(target: Path) -> dict[str, str]:
 
 
 def _read_stored_state(target: Path, cluster_id: str) -> ClusterState | None:
-    """The state in a backup; None if it is damaged or of another cluster."""
+    """Return the state in a backup, or None if it is damaged or of another cluster."""
     try:
         stored = StateMachine().load(storage.read_bounded(target / STATE, FILE_BYTES_MAX))
     except (storage.UnreadableError, SchemaTooNewError):  # it may be intact
@@ -252,14 +267,14 @@ def _read_stored_state(target: Path, cluster_id: str) -> ClusterState | None:
 
 
 def _is_newer(stored: ClusterState, state: ClusterState) -> bool:
-    """A member that was stopped or cut off must not turn back the state that another one has backed up."""
+    """Return whether the backup's state is ahead of this node's, which happens if the node was stopped or cut off."""
     if stored.schema_version != state.schema_version:
         return stored.schema_version > state.schema_version
     return stored.seq > state.seq and stored.now > state.now
 
 
 def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: Path, header: BackupHeader) -> None:
-    """Keep the backup of the cluster that this one continues; RingriftError for any other cluster."""
+    """Keep the backup of the cluster that this one continues. Raises RingriftError for any other cluster."""
     if not is_restored_from_cluster(folder, state, header.cluster_id):
         raise RingriftError(
             f"{target} contains a backup of another cluster ({header.cluster_id}): choose another folder"

@@ -26,9 +26,9 @@ from p2p.transport.client.signed_calls import CallError, SignedClient
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
-PLAYERS_MAX = 3
+PLAYERS_MAX = 3  # how many rented machines with a job of the game are tried as sources of its net
 RESPONSE_BYTES_MAX = 1000
-BROADCAST_WAIT_S = 30.0  # for a leader that is being elected, or is still fetching the net itself
+BROADCAST_WAIT_S = 30.0  # how long to wait for a leader that is being elected, or is still fetching the net itself
 BROADCAST_RETRY_S = 1.0
 
 logger = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ class FileExchangeContext:
     """The files of a cluster, as one node sees them. It starts nothing."""
 
     def __init__(self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float]) -> None:
-        """`admit` registers a net that has been downloaded."""
+        """Create the parts that the file services share. `admit` registers a net that has been downloaded."""
         self.node = node
         self.calls = calls
         self.table = ShardTable(node.folder, monotonic, lambda job: job in node.state.jobs.finished)
@@ -59,7 +59,7 @@ class FileExchangeContext:
         self.speed = UploadSpeedMeter()
         self.plans = RelayChainPlanner(node.name, calls, lambda: node.state, self.speed)
         self.fetcher = FileFetcher(calls, self.catalogue, admit, plans=self.plans)
-        self.throttle = BandwidthLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # of background copies
+        self.throttle = BandwidthLimiter(node.settings.exchange.bandwidth_mbit * MBIT_BYTES)  # limits background copies
 
     def _is_guest(self, node: str) -> bool:
         return self.node.state.is_guest(node)
@@ -69,17 +69,17 @@ class FileExchangeContext:
         node = self.node
         members = node.state.members
         silent = node.silent_nodes
-        others = (it.node for it in members.values() if it.node not in silent)
+        others = (member.node for member in members.values() if member.node not in silent)
         nodes = frozenset(others) | {node.name}
         # Nodes that gossip a digest of their files run an older release, and copy as in a small cluster.
         is_large = is_large_cluster(node.state)
-        on_ring = (it for it in nodes if not node.membership.peer_files_digest(it)) if is_large else ()
-        known = [members[it] for it in nodes if it in members]
+        on_ring = (name for name in nodes if not node.membership.peer_files_digest(name)) if is_large else ()
+        live_members = [members[name] for name in nodes if name in members]
         return LiveNodes(
             node.name,
             nodes,
-            spot=frozenset(it.node for it in known if it.spot or it.is_guest),
-            draining=frozenset(it.node for it in known if it.draining),
+            spot=frozenset(member.node for member in live_members if member.spot or member.is_guest),
+            draining=frozenset(member.node for member in live_members if member.draining),
             guests=frozenset(filter(node.state.is_known_guest, nodes)),
             on_ring=frozenset(on_ring),
             audited=frozenset(filter(self.policy.is_audited_guest, nodes)),
@@ -90,39 +90,43 @@ class FileExchangeContext:
         return self.live_nodes().nodes - {self.node.name}
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
-        """Fetch a net that is not here; FetchError when no node sends it.
+        """Fetch a net that is not here.
 
-        Unless the leader broadcasts it, `holder` is tried first, by default its trainer; then the leader, which has
-        submitted and current nets; then those that report holding it; in a small cluster, then all others.
-        A net that a rented machine has trained is requested from rented machines first, to spare the owner's uplink.
+        Raises FetchError if no node sends it. Unless the leader broadcasts it, `holder` is tried first, by default its
+        trainer; then the leader, which has submitted and current nets; then those that report holding it; in a small
+        cluster, then all others. A net that a rented machine has trained is requested from rented machines first, to
+        spare the owner's uplink.
         """
         if await asyncio.to_thread(find_local_file, self.node.folder, sha256, "net", game) is not None:
             return
         if await self._try_fetch_from_leader(game, sha256):
             return
+
         strategy: SyncStrategyName = "ephemeral" if self.choose_sync_strategy(game, sha256) == "ephemeral" else "hybrid"
         state = self.node.state
         others = self.live_peers()
         producer = holder or node_that_trained_net(state, game, sha256)
-        likely = [producer, current_leader(state), *self.peers.holders(sha256)]
-        is_rented = state.is_rented(likely[0] or self.node.name)
-        if is_rented and (rented := choose_rented_net_sources(state, game, likely, others)):
+        likely_holders = [producer, current_leader(state), *self.peers.holders(sha256)]
+        is_rented = state.is_rented(likely_holders[0] or self.node.name)
+        rented = choose_rented_net_sources(state, game, likely_holders, others) if is_rented else []
+        if rented:
             try:
                 await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
             except FetchError as error:
                 logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
             else:
                 return
-        candidates = dict.fromkeys([*likely, *(() if is_large_cluster(state) else sorted(others))])
+
+        candidates = dict.fromkeys([*likely_holders, *(() if is_large_cluster(state) else sorted(others))])
         holders = [node for node in candidates if node is not None and node in others]
         await self.fetcher.fetch(sha256, "net", game, holders, strategy=strategy)
 
     def choose_sync_strategy(self, game: str, sha256: str) -> SyncStrategyName:
-        """The strategy by which this node fetches a net."""
+        """Return the strategy by which this node fetches a net."""
         return choose_net_strategy(self.node.live_settings.current, self.node.state, self.node.name, game, sha256)
 
     async def _try_fetch_from_leader(self, game: str, sha256: str) -> bool:
-        """Fetch a net from the leader alone; False if it is not broadcast, or the leader does not send it."""
+        """Fetch a net from the leader alone. Returns False if it is not broadcast, or the leader does not send it."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + BROADCAST_WAIT_S
         while self.choose_sync_strategy(game, sha256) == "broadcast":
@@ -139,13 +143,13 @@ class FileExchangeContext:
         return False
 
     async def purge_withdrawn_shards(self) -> list[FileRef]:
-        """Delete the copies of shards that withdrawn guests have made; return all other shards that are here."""
-        here = await self.table.list_shards()
-        unused = [ref for ref in here if ref.guest in self.withdrawn]
-        freed_bytes = await asyncio.to_thread(self.table.delete, unused) if unused else 0
+        """Delete the copies of shards that withdrawn guests have made, and return all other shards that are here."""
+        local_refs = await self.table.list_shards()
+        withdrawn_refs = [ref for ref in local_refs if ref.guest in self.withdrawn]
+        freed_bytes = await asyncio.to_thread(self.table.delete, withdrawn_refs) if withdrawn_refs else 0
         if freed_bytes:
-            logger.warning("deleting %d shards from guest nodes whose games were withdrawn", len(unused))
-        return [ref for ref in here if ref.guest not in self.withdrawn]
+            logger.warning("deleting %d shards from guest nodes whose games were withdrawn", len(withdrawn_refs))
+        return [ref for ref in local_refs if ref.guest not in self.withdrawn]
 
     def requested_selfplay(self) -> SelfplayJobMatcher:
         """Return what the selfplay jobs in the state have requested."""
@@ -154,7 +158,10 @@ class FileExchangeContext:
         return self._requested
 
     async def fetch_shard_player_net(self, manifest: ShardManifest) -> str:
-        """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
+        """Return the name or the net file of a shard's player, for the reader.
+
+        Raises FetchError if no node has the net.
+        """
         sha256 = manifest.header.players[0].sha256
         if sha256 in BUILT_IN_PLAYERS:
             return BUILT_IN_PLAYERS[sha256]
@@ -162,7 +169,7 @@ class FileExchangeContext:
         return str(self.node.folder.net(sha256))
 
     async def offer_file(self, what: str, nodes: Iterable[str], path: str, body: bytes, timeout_s: float) -> bool:
-        """Offer a file to one node after the other; return whether one has downloaded it."""
+        """Offer a file to one node after the other, and return whether one has downloaded it."""
         for node in nodes:
             try:
                 await self.calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
@@ -175,7 +182,7 @@ class FileExchangeContext:
 
 def champion_digests(state: ClusterState) -> dict[str, str]:
     """Return the digests of the present champions, by configuration. Pure."""
-    return {it.game: it.champion for it in state.learners.values() if it.champion is not None}
+    return {learner.game: learner.champion for learner in state.learners.values() if learner.champion is not None}
 
 
 def current_leader(state: ClusterState) -> str | None:
@@ -187,7 +194,7 @@ def current_leader(state: ClusterState) -> str | None:
 def choose_rented_net_sources(
     state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
 ) -> list[str]:
-    """The live rented machines among the `likely` holders, then those with the game's oldest jobs. Pure."""
+    """Return the live rented machines among the `likely` holders, then those with the game's oldest jobs. Pure."""
 
     def usable(nodes: Iterable[str | None]) -> list[str]:
         return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and state.is_rented(node)]

@@ -38,7 +38,7 @@ class CatalogueSnapshot:
     """The result of a scan."""
 
     refs: tuple[FileRef, ...]  # newest first
-    paths: Mapping[str, Path]  # by digest; the table of shards has theirs
+    paths: Mapping[str, Path]  # by digest, except for shards, whose paths are in the table of shards
     root: str
 
     def filter_refs(self, kind: FileKind | None, game: str | None) -> tuple[FileRef, ...]:
@@ -56,7 +56,7 @@ class FileCatalogue:
         monotonic: Callable[[], float],
         lists_copies: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Copied shards are always served, but listed only while `lists_copies`."""
+        """Create a catalogue. Copied shards are always served, but are listed only while `lists_copies()` is true."""
         self._lists_copies = lists_copies
         self.folder = folder
         self.shards = shards
@@ -69,17 +69,17 @@ class FileCatalogue:
         self._scanned_at = -SCAN_S
         self._contents = CatalogueSnapshot((), {}, compute_root_digest(()))
         self._lists: dict[tuple[Path, int], tuple[FileStamp, tuple[str, ...]]] = {}
-        self._verified: dict[str, ChunkDigestList] = {}  # of nets that came from other nodes, until they are found here
+        self._verified: dict[str, ChunkDigestList] = {}  # chunks of downloaded nets, kept until a scan finds the nets
         self.changes = ManifestChangeLog()
         self.unlisted: dict[str, Path] = {}  # files that are served by digest but not listed
 
     @property
     def last_scan(self) -> CatalogueSnapshot:
-        """The result of the last scan; does not read the disk."""
+        """The result of the last scan. Does not read the disk."""
         return self._contents
 
     def disk_error_conditions(self, node: str) -> Iterator[Condition]:
-        """One condition if files cannot be listed, read or deleted; does not read the disk."""
+        """Yield one condition if files cannot be listed, read or deleted. Does not read the disk."""
         errors = [*self.shards.io_errors, *(folder.problem or folder.read_error for folder in self._folders)]
         if error := next(filter(None, errors), ""):
             yield Condition(
@@ -97,32 +97,32 @@ class FileCatalogue:
             shards = self.shards.list_shards_blocking()
             if self._scan_folders() or shards is not self._listed_shards:
                 listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
-                before = self._contents
+                previous = self._contents
                 self._contents = _build_snapshot(self._folders, listed)
                 self._listed_shards = shards
-                self.changes.add(before.root, before.refs, self._contents.refs)
+                self.changes.add(previous.root, previous.refs, self._contents.refs)
             return self._contents
 
     async def current_snapshot(self) -> CatalogueSnapshot:
-        """`scan_if_stale` for the event loop; it has a thread of its own, because the first scan may take long."""
+        """Run `scan_if_stale` without blocking. It has its own thread, because the first scan may take long."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self.scan_if_stale)
 
     def add_unlisted_file(self, sha256: str, path: Path) -> None:
         """Serve a file by its digest without listing it, in place of what its path held before."""
         with self._lock:
-            self.unlisted = {digest: it for digest, it in self.unlisted.items() if it != path}
+            self.unlisted = {digest: other_path for digest, other_path in self.unlisted.items() if other_path != path}
             self.unlisted[sha256] = path
             while len(self.unlisted) > UNLISTED_MAX:
                 del self.unlisted[next(iter(self.unlisted))]
 
     def cache_verified_chunks(self, sha256: str, content: ChunkDigestList) -> None:
-        """Remember the verified chunks of a net that is about to be registered, so that it is not read for them."""
+        """Remember the verified chunks of a downloaded net, so that the next scan need not hash it again."""
         self._verified[sha256] = content
         while len(self._verified) > LISTS_MAX:
             self._verified.pop(next(iter(self._verified)), None)  # the thread that scans takes them, too
 
     def find_path(self, sha256: str) -> Path | None:
-        """Return the path of a file that other nodes may fetch; None when it is not here."""
+        """Return the path of a file that other nodes may fetch, or None when it is not here."""
         path = self.shards.find_path(sha256) or self.last_scan.paths.get(sha256) or self.unlisted.get(sha256)
         if path is not None:
             return path
@@ -132,42 +132,46 @@ class FileCatalogue:
         return self.scan_if_stale().paths.get(sha256) or self.shards.find_path(sha256)
 
     def read_chunk_digests(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
-        """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""
+        """Return the size of a file and the digests of its chunks, or None when it is missing or damaged."""
         self.scan_if_stale()
         path = self.find_path(sha256)
         stamp = None if path is None else file_stamp(path)
         if path is None or stamp is None:
             return None
+
+        size_bytes, _, _ = stamp
         with self._lock:
-            known = self._lists.get((path, chunk_bytes))
-        if known is None or known[0] != stamp:
-            try:
-                ref, chunks = hash_file_chunks(path, chunk_bytes)
-            except StorageError:
-                return None
-            if ref.sha256 != sha256:
-                if path == self.shards.find_path(sha256):  # or it would keep counting as a copy
-                    verify_or_set_aside(path.with_suffix(ARRAYS_SUFFIX))
-                return None
-            with self._lock:
-                self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
-            return stamp[0], chunks
-        return stamp[0], known[1]
+            cached_stamp, cached_chunks = self._lists.get((path, chunk_bytes), (None, ()))
+        if cached_stamp == stamp:
+            return size_bytes, cached_chunks
+
+        try:
+            ref, chunks = hash_file_chunks(path, chunk_bytes)
+        except StorageError:
+            return None
+        if ref.sha256 != sha256:
+            if path == self.shards.find_path(sha256):  # a corrupt shard must not keep counting as a copy
+                verify_or_set_aside(path.with_suffix(ARRAYS_SUFFIX))
+            return None
+        with self._lock:
+            self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
+        return size_bytes, chunks
 
     def _is_on_disk(self, sha256: str) -> bool:
-        """Whether a net or record has the name for this digest; far cheaper than a scan."""
+        """Return whether a net or a result is stored under this digest's name. This is far cheaper than a scan."""
         records = (scanned.folder / f"{sha256[:STEM_DIGITS]}{RECORD}" for scanned in self._folders)
         return any(map(os.path.exists, (self.folder.net(sha256), *records)))
 
     def _cache_chunk_digests(self, path: Path, chunk_bytes: int, stamp: FileStamp, chunks: tuple[str, ...]) -> None:
-        """The caller holds the lock."""
+        """Cache a file's chunk digests. The caller must hold the lock."""
         self._lists[path, chunk_bytes] = stamp, chunks
         while len(self._lists) > LISTS_MAX:
             del self._lists[next(iter(self._lists))]
 
     def _scan_folders(self) -> bool:
-        """Scan all folders, if that is due; return whether anything has changed."""
-        if (now := self._monotonic()) - self._scanned_at < SCAN_S:
+        """Scan all folders, if that is due, and return whether anything has changed."""
+        now = self._monotonic()
+        if now - self._scanned_at < SCAN_S:
             return False
         changed = [scanned.scan(now) for scanned in self._folders]
         self._scanned_at = self._monotonic()
@@ -191,14 +195,18 @@ class FileCatalogue:
         return self._compute_ref(kind, game, path, CHUNK_BYTES) if STEM.fullmatch(path.stem) else None
 
     def _compute_ref(self, kind: FileKind, game: str, path: Path, chunk_bytes: int) -> FileRef | None:
-        """Return the reference of a file; None when it is missing, or its digest does not begin with its name."""
+        """Return the reference of a file, or None when it is missing, or its digest does not begin with its name."""
         stamp = file_stamp(path)
-        known = self._verified.pop(path.stem, None)
-        if stamp is None or not 0 < stamp[0] <= SIZE_MAX:
+        chunk_list = self._verified.pop(path.stem, None)
+        if stamp is None:
             return None
-        if known is not None and (known.size_bytes, known.chunk_bytes) == (stamp[0], chunk_bytes):
-            blob = BlobRef(path.stem, stamp[0], known.digest)
-            chunks = known.chunks
+        size_bytes, mtime_ns, _ = stamp
+        if not 0 < size_bytes <= SIZE_MAX:
+            return None
+
+        if chunk_list is not None and (chunk_list.size_bytes, chunk_list.chunk_bytes) == (size_bytes, chunk_bytes):
+            blob = BlobRef(path.stem, size_bytes, chunk_list.digest)
+            chunks = chunk_list.chunks
         else:
             try:
                 blob, chunks = hash_file_chunks(path, chunk_bytes)
@@ -206,19 +214,20 @@ class FileCatalogue:
                 raise
             except StorageError:
                 return None
+
         if not blob.sha256.startswith(path.stem):
             return None
         if kind == "net":  # all nodes request its chunks as soon as it is champion
             self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
-        at = max(0, stamp[1] // 10**9)
+        at = max(0, mtime_ns // 10**9)
         return FileRef(
             kind=kind, game=game, sha256=blob.sha256, size_bytes=blob.size_bytes, chunks=blob.chunks, at=at, own=True
         )
 
 
 def _build_snapshot(folders: Iterable[ScannedFolder], shards: Iterable[FileRef]) -> CatalogueSnapshot:
-    """Keep one reference for each digest."""
-    found = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
-    listed = (ref for ref, _ in found.values() if ref.kind != "part")  # the state names the nodes that have parts
+    """Combine the scanned files and the shards into a snapshot with one reference per digest."""
+    files = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
+    listed = (ref for ref, _ in files.values() if ref.kind != "part")  # the state names the nodes that have parts
     refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.newest_first_key))
-    return CatalogueSnapshot(refs, {sha256: path for sha256, (_, path) in found.items()}, compute_root_digest(refs))
+    return CatalogueSnapshot(refs, {sha256: path for sha256, (_, path) in files.items()}, compute_root_digest(refs))

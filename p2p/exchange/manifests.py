@@ -27,7 +27,7 @@ CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can reques
 CHUNKS_MAX = SIZE_MAX // CHUNK_BYTES_MIN
 PAGE_MAX = 500  # references in a page
 CURSOR = re.compile(r"(\d{1,12})-([0-9a-f]{64})")
-CHANGES_MAX = 256  # that are remembered: most come a second after the other
+CHANGES_MAX = 256  # how many changes of the list are remembered; most are a second apart
 
 
 class RunCopyRef(BasePeerMessage):
@@ -35,7 +35,7 @@ class RunCopyRef(BasePeerMessage):
 
     sha256: Digest
     size_bytes: Annotated[int, Field(ge=1, le=SIZE_MAX)]
-    step: Annotated[int, Field(ge=1, lt=1 << 31)]  # of the saved state in it
+    step: Annotated[int, Field(ge=1, lt=1 << 31)]  # the training step at which the copy was saved
 
 
 class GuestWithdrawal(BasePeerMessage):
@@ -44,9 +44,14 @@ class GuestWithdrawal(BasePeerMessage):
     at: Time
     why: Line = ""
 
+    @property
+    def is_withdrawn(self) -> bool:
+        """False if the decision reinstates the guest."""
+        return bool(self.why)
 
-def _drop_invalid_names(known: dict[str, GuestWithdrawal]) -> dict[str, GuestWithdrawal]:
-    return {guest: it for guest, it in known.items() if GUEST_NAME.fullmatch(guest)}
+
+def _drop_invalid_names(withdrawals: dict[str, GuestWithdrawal]) -> dict[str, GuestWithdrawal]:
+    return {guest: withdrawal for guest, withdrawal in withdrawals.items() if GUEST_NAME.fullmatch(guest)}
 
 
 Withdrawals = Annotated[
@@ -69,7 +74,7 @@ class ManifestPage(BasePeerMessage):
     champions: dict[Game, Digest] = Field(default_factory=dict)  # installed there and verified, by configuration
     awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # champions that are not installed there yet
     withdrawn: Withdrawals = Field(default_factory=dict)  # by guest
-    receipts: dict[Digest, NetDownloadReceipt] = Field(  # of `champions`; only on request
+    receipts: dict[Digest, NetDownloadReceipt] = Field(  # how the `champions` were downloaded; sent only on request
         default_factory=dict, max_length=CHAMPIONS_MAX, exclude_if=lambda receipts: not receipts
     )
 
@@ -101,26 +106,26 @@ def compute_root_digest(refs: Iterable[FileRef]) -> str:
 def paginate_refs(
     refs: Sequence[FileRef], cursor: str | None, limit: int = PAGE_MAX
 ) -> tuple[tuple[FileRef, ...], str | None]:
-    """Return a page of sorted references and the cursor of the next page; ValueError for an invalid cursor.
+    """Return a page of sorted references and the cursor of the next page.
 
-    A cursor never expires: its page begins with whatever follows it now.
+    Raises ValueError for an invalid cursor. A cursor never expires: its page begins with whatever follows it now.
     """
     first = 0
     if cursor is not None:
-        found = CURSOR.fullmatch(cursor)
-        if found is None:
+        match = CURSOR.fullmatch(cursor)
+        if match is None:
             raise ValueError("invalid cursor for this list")
-        first = bisect_right(refs, (-int(found[1]), found[2]), key=lambda ref: ref.newest_first_key)
+        first = bisect_right(refs, (-int(match[1]), match[2]), key=lambda ref: ref.newest_first_key)
     page = tuple(refs[first : first + limit])
-    more = first + limit < len(refs)
-    return page, f"{page[-1].at}-{page[-1].sha256}" if more else None
+    has_more = first + limit < len(refs)
+    return page, f"{page[-1].at}-{page[-1].sha256}" if has_more else None
 
 
 @dataclass(frozen=True, slots=True)
 class ManifestDelta:
     """How one list became the next one."""
 
-    before: str  # the root of the list until then
+    before: str  # the list's root before the change
     new: tuple[FileRef, ...]
     gone: tuple[str, ...]  # digests
 
@@ -132,13 +137,16 @@ class ManifestChangeLog:
         self._changes: deque[ManifestDelta] = deque(maxlen=CHANGES_MAX)
 
     def add(self, root: str, before: Iterable[FileRef], after: Iterable[FileRef]) -> None:
-        """Remember a change; `root` is that of the list before it."""
+        """Remember a change. `root` is that of the list before it."""
         old, new = ({ref.sha256: ref for ref in refs} for refs in (before, after))
         changed = tuple(ref for sha256, ref in new.items() if old.get(sha256) is not ref)
         self._changes.append(ManifestDelta(root, changed, tuple(old.keys() - new.keys())))
 
     def delta_since(self, root: str) -> ManifestDelta | None:
-        """Everything that has changed since a list had this root; None if that is forgotten, or too much for a page."""
+        """Return everything that has changed since a list had this root.
+
+        Returns None if that is forgotten, or too much for a page.
+        """
         changes = list(self._changes)
         new = dict[str, FileRef]()
         gone = set[str]()

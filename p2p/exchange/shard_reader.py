@@ -19,7 +19,7 @@ from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheck
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
-RESPONSE_S = 500.0  # on a busy machine; the first time it also compiles the rules
+RESPONSE_S = 500.0  # timeout of a query; allows for a busy machine, and for compiling the rules the first time
 IDLE_S = 60.0  # merged shards come every few minutes, those of guests all the time
 
 logger = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ class ShardReaderProcess:
     """Sends one query at a time; `close` or the end of its service ends the process."""
 
     def __init__(self, gpu: str = "") -> None:
-        """`gpu` is the one that it searches on, as CUDA_VISIBLE_DEVICES names it; by default it uses the CPU."""
+        """Create a reader that searches on `gpu`, as CUDA_VISIBLE_DEVICES names it, or by default on the CPU."""
         self._gpu = gpu
         self._lock = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
@@ -37,7 +37,10 @@ class ShardReaderProcess:
         self.service = Service(name="SHARD_READER", run=self._stop_when_idle)
 
     async def query(self, query: ShardCheckRequest) -> ShardCheckResponse:
-        """Have files read; StorageError when the process or the disk fails, which says nothing about the files."""
+        """Have the child process check a shard.
+
+        Raises StorageError if the process or the disk fails, which says nothing about the shard's validity.
+        """
         async with self._lock:
             self._queried.set()
             try:
@@ -69,7 +72,9 @@ class ShardReaderProcess:
             await self._kill_process()
 
     async def _send_query(self, query: ShardCheckRequest) -> ShardCheckResponse:
-        process = self._process = self._process or await self._start_process()
+        if self._process is None:
+            self._process = await self._start_process()
+        process = self._process
         assert process.stdin is not None, "it has pipes"
         assert process.stdout is not None, "it has pipes"
         process.stdin.write(query.model_dump_json().encode() + b"\n")

@@ -46,23 +46,30 @@ class PeerFileExchange(FileExchangeContext):
         super().__init__(node, calls, admit, monotonic)
         self.game_counter = GameCountReporter(node.name, node.folder, self.table, self.policy.may_report_game_count)
         self.reader = ShardReaderProcess()
-        self._source = source = VerifyingShardFetcher(self, self.reader)
-        self.guest_shards, self.replicator = GuestShardSource(self), GuestReplicator(self, self.game_counter)
+
+        self._source = VerifyingShardFetcher(self, self.reader)
+        self.guest_shards = GuestShardSource(self)
+        self.replicator = GuestReplicator(self, self.game_counter)
         self.auditor = Auditor(self, self.guest_shards)
         self.audits = AuditDispatcher(self, self.auditor)
-        self.shards = ShardReplicator(self, source, self.guest_shards)
+
+        self.shards = ShardReplicator(self, self._source, self.guest_shards)
         self.new_shards = SpotNodeShardPusher(self, self.replicator.wake)
-        self.merger = ShardMerger(self, source, self.reader)
+        self.merger = ShardMerger(self, self._source, self.reader)
+
         self.models = ModelReplicator(self)
         node.duties.add_pre_poll_hook(ChampionInstallMonitor(node, self.awaited_champions).record_progress)
         self.parts = GauntletPartFetcher(self)
         self.handover = DrainHandover(self, GuestResultHandover(self, self.guest_shards, self.replicator))
+
         self.runs = RunReplicator(self)
         self.inputs = JobInputFetcher(self, RunRestorer(self, self.runs.store), self.guest_shards)
-        self.shared_runs, self.helper = MultiNodeRunCoordinator(self), DilocoHelperRelay(self)
+        self.shared_runs = MultiNodeRunCoordinator(self)
+        self.helper = DilocoHelperRelay(self)
         self.network = TrustedAddressReporter(node)
         self.unfinished = UnfinishedGameTransfer(self)
-        self.replicators = self.shards, self.models  # whose passes people can request
+
+        self.replicators = self.shards, self.models  # the services whose passes users can request
         shards = self.shards, self.new_shards, self.merger, ShardRetention(self)
         guests = self.policy, self.replicator, self.audits
         others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
@@ -83,11 +90,11 @@ class PeerFileExchange(FileExchangeContext):
 
     @property
     def manifest_root(self) -> str:
-        """The digest over the list of files that this node holds, as of the last scan; for heartbeats."""
+        """The digest over this node's list of files as of the last scan, which heartbeats carry."""
         return self.catalogue.last_scan.root
 
     def awaited_champions(self) -> dict[str, PendingNetDownload]:
-        """The champions that are not installed here yet, by digest."""
+        """Return the champions that are not installed here yet, by digest."""
         if not should_install_champions(self.node.state, self.node.name):
             return {}
         installed = self.node.installer.installed
@@ -133,5 +140,5 @@ class PeerFileExchange(FileExchangeContext):
         return self.models.unfetchable_nets
 
     def guest_withdrawal_times(self) -> Mapping[str, float]:
-        """Guests whose results are no longer used, and since when."""
+        """Return guests whose results are no longer used, and since when."""
         return self.withdrawn.withdrawal_times

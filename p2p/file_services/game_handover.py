@@ -13,7 +13,7 @@ from ringrift_core.selfplay.unfinished_files import BYTES_MAX, list_unfinished, 
 
 OFFER_S = 10.0
 DOWNLOAD_S = 8.0
-OFFERS_MAX = 3  # nodes, one after the other: the machine will soon be gone
+OFFERS_MAX = 3  # only this many nodes are tried, because the machine will soon be gone
 
 
 class UnfinishedGameTransfer:
@@ -24,7 +24,7 @@ class UnfinishedGameTransfer:
         self._folder = files.node.folder.unfinished
 
     async def send_to_peers(self, nodes: Sequence[str]) -> None:
-        """Give every file to one of these nodes, the first that takes it; what nobody takes stays here."""
+        """Give every file to one of these nodes, the first that takes it. What nobody takes stays here."""
         for path in await asyncio.to_thread(list_unfinished, self._folder):
             try:
                 sha256 = hashlib.sha256(await asyncio.to_thread(path.read_bytes)).hexdigest()
@@ -36,7 +36,7 @@ class UnfinishedGameTransfer:
                 await asyncio.to_thread(path.unlink, missing_ok=True)
 
     async def receive_from_peer(self, node: str, sha256: str) -> None:
-        """Download a file from a node that leaves; CallError or StorageError if that fails."""
+        """Download a file from a node that leaves. Raises CallError or StorageError if that fails."""
         path = f"/blobs/{sha256}"
         content = await self._files.calls.request(node, "GET", path, timeout_s=DOWNLOAD_S, bytes_max=BYTES_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:

@@ -16,7 +16,7 @@ from pathlib import Path
 from managers.files.corrupt_shards import verify_or_set_aside
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import shard_path
-from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
+from managers.jobs import distillation
 from managers.jobs.lost_games import GamesLostError, min_samples_to_start
 from managers.jobs.node_context import LOCAL_JOB_PREFIX
 from managers.state.cluster_state import is_large_cluster
@@ -36,11 +36,11 @@ from ringrift_core.storage import UnreadableError
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE, read_window_shard_digests
 
-READY_S = 1800.0  # for all inputs of a job
-REFRESH_S = 5.0  # for the manifests of the other nodes
-REFRESH_EACH_S = 0.05  # more for each of them
-AT_ONCE = 32  # shards: a large fleet has thousands in a window, each two round trips away
-AT_ONCE_EACH = 4  # from one node; more would time out while they wait for a connection
+READY_S = 1800.0  # timeout for fetching all inputs of a job
+REFRESH_S = 5.0  # timeout for polling the other nodes' manifests
+REFRESH_EACH_S = 0.05  # added to that timeout for each node
+AT_ONCE = 32  # concurrent shard downloads; a large fleet has thousands in a window, each two round trips away
+AT_ONCE_EACH = 4  # concurrent downloads from one node; more would time out while they wait for a connection
 
 logger = logging.getLogger(__name__)
 
@@ -55,65 +55,78 @@ class JobInputFetcher:
         self._guest_shards = guest_shards
 
     async def fetch(self, job: Job) -> None:
-        """Fetch the inputs that are not here; LaunchError says what cannot be fetched, and from whom."""
+        """Fetch the inputs that are not here. Raises LaunchError, saying what cannot be fetched and from whom."""
         is_alone = not self._files.live_peers()
         try:
             async with asyncio.timeout(READY_S):
-                for sha256 in () if is_alone else required_nets(job.task):
-                    await self._fetch_job_net(job, sha256)
+                if not is_alone:
+                    for sha256 in required_nets(job.task):
+                        await self._fetch_job_net(job, sha256)
+
+                task = effective_task(job.task)
                 if isinstance(job.task, TrainingHelperTask) and job.task.engine == "ddp":
-                    await self._fetch_ddp_run_shards(job, await fetch_invitation(self._files, job, job.task))
-                elif isinstance(task := effective_task(job.task), TrainingTask):
-                    if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
-                        await self._runs.restore_newest(job)
-                    if await self._fetch_shards_for_resume(job):
-                        return
-                    if is_alone:
-                        await self._files.purge_withdrawn_shards()  # the run reads whatever shards are here
-                    else:
-                        await self._fetch_training_shards(task, await self._find_shard_holders(job.game, job.id))
-                    await self._require_enough_games(job, task)
+                    host = await fetch_invitation(self._files, job, job.task)
+                    await self._fetch_ddp_run_shards(job, host)
+                elif isinstance(task, TrainingTask):
+                    await self._prepare_training(job, task, is_alone=is_alone)
         except TimeoutError:
             raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
         except (FetchError, StorageError) as error:
             raise LaunchError(f"{job.id} cannot start here: {error}") from error
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
-        """Fetch a net that is not here, first from `holder`; FetchError when no node sends it."""
+        """Fetch a net that is not here, first from `holder`. Raises FetchError if no node sends it."""
         await self._files.fetch_net(game, sha256, holder)
 
+    async def _prepare_training(self, job: Job, task: TrainingTask, *, is_alone: bool) -> None:
+        """Fetch what a run needs to resume, or else the shards for a new run."""
+        if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
+            await self._runs.restore_newest(job)
+        if await self._fetch_shards_for_resume(job):
+            return
+
+        if is_alone:
+            await self._files.purge_withdrawn_shards()  # the run reads whatever shards are here
+        else:
+            locations = await self._find_shard_holders(job.game, job.id)
+            await self._fetch_training_shards(task, locations)
+        await self._require_enough_games(job, task)
+
     async def _fetch_job_net(self, job: Job, sha256: str) -> None:
-        """Fetch a net of a job; in a large cluster, poll all nodes if the usual holders lack it."""
+        """Fetch a net of a job. In a large cluster, poll all nodes if the usual holders lack it."""
         try:
             await self.fetch_net(job.game, sha256)
         except FetchError:
-            if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play; not all may poll
+            # Every node runs selfplay, and they must not all poll each other
+            if job.kind == "selfplay" or not is_large_cluster(self._node.state):
                 raise
             await self._refresh_manifests(self._files.live_peers())
             await self.fetch_net(job.game, sha256)
 
     async def _fetch_shards_for_resume(self, job: Job) -> bool:
-        """Fetch the shards in the window of a run that has begun; False if none has, or one is lost.
+        """Fetch the shards in the window of a run that has begun, and return whether the run can resume.
 
         Without all its shards a run cannot continue, so it is removed.
         """
-        lost = list[str]()
+        errors = list[str]()
         try:
             missing = await asyncio.to_thread(self._list_missing_shards, self._node.folder.run(job.id), job.game)
         except UnreadableError:  # the run may be intact, so it must not be removed
             raise
         except StorageError as error:
-            missing, lost = [], [str(error)]
+            missing = []
+            errors = [str(error)]
+
         if missing:
-            lost = await self._fetch_shards(job.game, missing, await self._find_shard_holders(job.game, job.id))
-        if lost:
+            errors = await self._fetch_shards(job.game, missing, await self._find_shard_holders(job.game, job.id))
+        if errors:
             logger.warning(
                 "%s is starting over, because the games in its training window can no longer be read: %s",
                 job.id,
-                lost[0],
+                errors[0],
             )
             await self._runs.discard_run(job)
-        return missing is not None and not lost
+        return missing is not None and not errors
 
     async def _fetch_ddp_run_shards(self, job: Job, host: str) -> None:
         """Fetch all shards of the run that a DDP helper joins, preferably from its node, which is nearby."""
@@ -128,9 +141,11 @@ class JobInputFetcher:
             raise FetchError(errors[0])
 
     def _list_missing_shards(self, run: Path, game: str) -> list[str] | None:
-        """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
-        named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_shard_digests(path.parent))
-        return self._list_unusable_shards(game, named) if named else None
+        """Return the shards that a run reads and that are not here, or None if no run has begun in this folder."""
+        digests = dict.fromkeys(
+            sha256 for path in run.rglob(WINDOW_FILE) for sha256 in read_window_shard_digests(path.parent)
+        )
+        return self._list_unusable_shards(game, digests) if digests else None
 
     def _list_unusable_shards(self, game: str, digests: Iterable[str]) -> list[str]:
         return [sha256 for sha256 in digests if not self._has_intact_shard(game, sha256)]
@@ -142,12 +157,17 @@ class JobInputFetcher:
         """Return the shards of other nodes that a training may read, by digest."""
         await self._files.policy.poll_leader()
         alive = self._files.live_nodes()
-        await self._refresh_manifests(others := alive.nodes - alive.audited - {alive.me})
-        listed = self._files.peers.holders_by_digest("shard", game, among=others)
-        # Those that only unaudited guests hold are not verified yet.
-        verified = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
-        verified = {sha256: it for sha256, it in verified.items() if it[0][1].guest not in self._files.withdrawn}
-        if job_id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
+        others = alive.nodes - alive.audited - {alive.me}
+        await self._refresh_manifests(others)
+
+        # Guests come last among the holders, so a shard whose first holder is a guest is not verified yet.
+        verified = {}
+        for sha256, holdings in self._files.peers.holders_by_digest("shard", game, among=others).items():
+            holder, ref = holdings[0]
+            if not self._node.state.is_guest(holder) and ref.guest not in self._files.withdrawn:
+                verified[sha256] = holdings
+
+        if job_id.startswith(distillation.JOB_PREFIX):  # it runs on an own node, and would download the whole window
             return verified
         return verified | await self._guest_shards.list_replay_window(game)  # from the players, not the archive
 
@@ -157,7 +177,10 @@ class JobInputFetcher:
             logger.warning("skipping a shard and continuing training: %s", error)
 
     async def fetch_replay_window(self, game: str) -> tuple[list[FileRef], list[str]]:
-        """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
+        """Fetch a configuration's whole replay window.
+
+        Returns its shards, and the errors of those that did not come.
+        """
         locations = await self._find_shard_holders(game) if self._files.live_peers() else {}
         selector = ShardSelector(self._node.state.learner(game).total_data.rows)
         return await self._fetch_chosen_shards(game, selector, locations)
@@ -165,11 +188,12 @@ class JobInputFetcher:
     async def _fetch_chosen_shards(
         self, game: str, selector: ShardSelector, locations: Holders
     ) -> tuple[list[FileRef], list[str]]:
-        mine = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
-        known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}  # 100,000 or more
-        chosen = await asyncio.to_thread(lambda: selector.select_shards(selector.order_by_priority(known.values())))
-        wanted = await asyncio.to_thread(self._list_unusable_shards, game, [ref.sha256 for ref in chosen])
-        return chosen, await self._fetch_shards(game, wanted, locations)
+        local_refs = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
+        remote_refs = {sha256: holdings[0][1] for sha256, holdings in locations.items()}
+        all_refs = (remote_refs | local_refs).values()  # there may be 100,000 or more, so a thread sorts them
+        chosen_refs = await asyncio.to_thread(lambda: selector.select_shards(selector.order_by_priority(all_refs)))
+        missing_digests = await asyncio.to_thread(self._list_unusable_shards, game, [ref.sha256 for ref in chosen_refs])
+        return chosen_refs, await self._fetch_shards(game, missing_digests, locations)
 
     async def _require_enough_games(self, job: Job, task: TrainingTask) -> None:
         """Raise GamesLostError if too few of the games that a new run was queued for are here."""
@@ -188,21 +212,21 @@ class JobInputFetcher:
         return SelfplayCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh_manifests(self, nodes: Collection[str]) -> None:
-        """Poll the manifests of nodes; a slow one does not delay a training: its last manifest is used."""
+        """Poll the manifests of nodes. A slow one does not delay a training: its last manifest is used."""
         with suppress(TimeoutError):
             async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(nodes)):
                 await self._files.peers.refresh(nodes)
 
-    async def _fetch_shards(self, game: str, wanted: Iterable[str], locations: Holders) -> list[str]:
-        """Fetch shards by their digests; return what was wrong with those that do not come."""
+    async def _fetch_shards(self, game: str, digests: Iterable[str], locations: Holders) -> list[str]:
+        """Fetch shards by their digests, and return what was wrong with those that do not come."""
         slots = asyncio.Semaphore(AT_ONCE)
         failures = list[str]()
         by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
-            found = locations.get(sha256, [])
-            holders = holder_names(found)
-            ref = found[0][1] if found else None
+            holdings = locations.get(sha256, [])
+            holders = holder_names(holdings)
+            ref = holdings[0][1] if holdings else None
             async with by_holder[holders[0] if holders else ""], slots:
                 try:
                     if ref is not None and self._files.policy.is_audited_guest(holders[0]):
@@ -214,7 +238,7 @@ class JobInputFetcher:
 
         try:
             async with asyncio.TaskGroup() as group:
-                for sha256 in wanted:
+                for sha256 in digests:
                     group.create_task(fetch(sha256))
         except* StorageError as errors:
             raise errors.exceptions[0] from None

@@ -27,11 +27,11 @@ COPIES = 3
 FAILED_BYTES = 16 << 10
 RUNNING_BYTES = 4 << 10
 TICK_S = 5.0
-INTERVAL_PER_JOB_S = 2.0  # so a holder gets one tail of a running job in this time, in a cluster of any size
+INTERVAL_PER_JOB_S = 2.0  # a holder gets one tail of a running job in this time, whatever the cluster's size
 INTERVAL_MIN_S = 10.0
 RARE_KINDS = frozenset({"training", "gauntlet"})  # their number does not grow with the cluster
-FAILURE_WAIT_S = 2.0  # by which the report of a failure may be delayed
-RETRY_MAX_S = 120.0  # between two tries
+FAILURE_WAIT_S = 2.0  # how long sending the tail may delay the report of a failure
+RETRY_MAX_S = 120.0  # longest delay between two attempts
 PENDING_MAX = 16  # failures that wait for a holder, such as a laptop that is asleep
 CALL_S = 15.0
 ROUND_S = 120.0
@@ -54,7 +54,7 @@ class PendingFailureLog:
 
 
 def rank_log_holders(state: ClusterState, silent: Collection[str]) -> list[str]:
-    """The online nodes that may store tails, the most permanent first; never guests."""
+    """Return the online own nodes, which may store tails, with the most permanent first."""
     leader = state.roles[LEADER].node if LEADER in state.roles else None
     members = [member for member in state.members.values() if not member.is_guest and member.node not in silent]
     members.sort(key=lambda member: (member.node not in (*state.voters, leader), member.spot, member.node))
@@ -62,7 +62,7 @@ def rank_log_holders(state: ClusterState, silent: Collection[str]) -> list[str]:
 
 
 def shipping_interval_s(kind: str, active_jobs: int) -> float:
-    """The time between two copies of a running job's tail."""
+    """Return the time between two copies of a running job's tail."""
     return INTERVAL_MIN_S if kind in RARE_KINDS else max(INTERVAL_MIN_S, INTERVAL_PER_JOB_S * active_jobs)
 
 
@@ -84,8 +84,8 @@ class LogShipper:
         self._monotonic = monotonic
         self._wake = asyncio.Event()
         self._failures: list[PendingFailureLog] = []
-        self._due_at: dict[int, float] = {}  # by fence, as is the next
-        self._sent_bytes: dict[int, int] = {}
+        self._due_at: dict[int, float] = {}  # by fence
+        self._sent_bytes: dict[int, int] = {}  # the log's size when its tail was last sent, by fence
         self._outdated: dict[str, int] = {}  # the session in which a holder lacked the route
 
     @property
@@ -120,6 +120,7 @@ class LogShipper:
         running = {run.job.fence: run.job for run in self._local.jobs.running.values() if run.child and not run.ended}
         self._due_at = {fence: at for fence, at in self._due_at.items() if fence in running}
         self._sent_bytes = {fence: size for fence, size in self._sent_bytes.items() if fence in running}
+
         due = []
         for fence, job in running.items():
             interval_s = shipping_interval_s(job.kind, len(self._local.state.jobs.active))
@@ -150,7 +151,7 @@ class LogShipper:
             failure.backoff_s = backoff_s(failure.backoff_s, 1, RETRY_MAX_S)
 
     async def _send_tail(self, holder: str, job: str, upload: LogTailUpload) -> bool:
-        """Give a tail to a holder; False if another try may succeed."""
+        """Give a tail to a holder. Returns False if another try may succeed."""
         local = self._local
         member = self._local.state.members.get(holder)
         if member is None or self._outdated.get(holder) == member.session:
@@ -160,7 +161,8 @@ class LogShipper:
                 tail = LogTail(**dict(upload), node=holder, saved_at=local.clock())
                 await asyncio.to_thread(self._store.save, job, tail, local.state.jobs)
             else:
-                path, body = f"/cluster/log-tails/{job}", upload.model_dump_json().encode()
+                path = f"/cluster/log-tails/{job}"
+                body = upload.model_dump_json().encode()
                 await self._calls.request(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
         except (CallError, StorageError) as error:
             status = error.status if isinstance(error, CallRefusedError) else None

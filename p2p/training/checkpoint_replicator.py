@@ -23,9 +23,9 @@ from ringrift_core.storage import remove_temporary_files
 from ringrift_core.training.run_files.migration_archive import estimate_archive_bytes_max, read_archive_header
 
 POLL_S = 5.0
-STEP_S = 3600.0  # for all runs that wait
-OFFER_S = 1200.0  # for one copy to be downloaded
-OFFERS_MAX = 3  # nodes, until one takes a copy
+STEP_S = 3600.0  # timeout for copying all waiting runs
+OFFER_S = 1200.0  # how long the other node may take to download one copy
+OFFERS_MAX = 3  # how many nodes are offered a copy until one takes it
 
 logger = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ class RunReplicator:
             self._wake.set()
 
     async def replicate_saved_runs(self, *, at_once: bool = False) -> None:
-        """Have another node copy each run with a new state; `at_once`: also those that were copied just now.
+        """Have another node copy each run that has a new state. `at_once` ignores the interval between copies.
 
         The last state of a training that was given back is copied in any case.
         """
@@ -66,7 +66,10 @@ class RunReplicator:
                     await self._replicate_run(job)
 
     async def prepare_newest_copy(self, name: str) -> RunCopyRef | None:
-        """Return the newest copy of a training that this node has, ready to be downloaded; StorageError of the disk."""
+        """Make this node's newest copy of a training available for download, and return it, or None.
+
+        Raises StorageError if the disk fails.
+        """
         job = self._track_active_trainings().get(name)
         if job is None:
             return None
@@ -78,7 +81,8 @@ class RunReplicator:
     async def download_offered_copy(self, node: str, name: str, ref: RunCopyRef) -> None:
         """Download a copy from the node that has a training, or had it last.
 
-        StorageError if the training is not that node's or the copy not one of it, FetchError if it does not come.
+        Raises StorageError if the training is not that node's or the copy not one of it, and FetchError if it does not
+        come.
         """
         job = self._track_active_trainings().get(name)
         if job is None or self._assignees.get(name) != node:
@@ -100,12 +104,15 @@ class RunReplicator:
 
     def _track_active_trainings(self) -> dict[str, Job]:
         """Return the trainings that have not ended, and record who has them."""
-        found = {name: job for name, job in self._node.state.jobs.active.items() if job.kind == "training"}
-        self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in found.items()}
-        return found
+        trainings = {name: job for name, job in self._node.state.jobs.active.items() if job.kind == "training"}
+        self._assignees = {name: job.node or self._assignees.get(name, "") for name, job in trainings.items()}
+        return trainings
 
     async def _is_copy_due(self, job: Job) -> bool:
-        """Whether the budget allows a copy; most runs of large nets on rented machines end before their first one."""
+        """Return whether the budget allows a copy.
+
+        Most runs of large nets on rented machines end before their first one.
+        """
         node = self._node
         if job.id in self._next_at or not node.state.is_rented(node.name):
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
@@ -128,6 +135,7 @@ class RunReplicator:
             return
         if ref is None:
             return
+
         interval_s = run_backup_interval_s(self._node.state, alive.me, ref.size_bytes)
         self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
         path = f"/cluster/runs/{job.id}"
@@ -140,7 +148,8 @@ class RunReplicator:
 
 
 def choose_copy_holder(job: str, alive: LiveNodes) -> str | None:
-    """The node that should hold the copy of a run on this one; None if there is no other. Pure."""
-    if alive.me in alive.audited and (guests := alive.guest_ring.successors([alive.me])):
+    """Return the node that should hold the copy of a run on this one, or None if there is no other. Pure."""
+    guests = alive.guest_ring.successors([alive.me]) if alive.me in alive.audited else set()
+    if guests:
         return min(guests)
     return next((node for node in choose_replica_nodes(job, [alive.me], alive) if node != alive.me), None)

@@ -31,7 +31,10 @@ class DdpInvitation(BasePeerMessage):
 
 
 async def build_invitation(files: FileExchangeContext, run: Job, endpoint: GroupEndpoint) -> DdpInvitation:
-    """Offer the window of a run on this node, which both nets of a contest share; StorageError if it has none."""
+    """Offer the window of a run on this node, which both nets of a contest share.
+
+    Raises StorageError if it has none.
+    """
     path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW_FILE), None))
     if path is None:
         raise StorageError(f"{run.id} has no training window")
@@ -39,9 +42,9 @@ async def build_invitation(files: FileExchangeContext, run: Job, endpoint: Group
 
 
 async def fetch_invitation(files: FileExchangeContext, job: Job, task: TrainingHelperTask) -> str:
-    """Store the run's endpoint and window in the folder of a helper job; returns the run's node.
+    """Store the run's endpoint and window in the folder of a helper job, and return the run's node.
 
-    LaunchError unless the endpoint is that node's address in the trusted network.
+    Raises LaunchError unless the endpoint is that node's address in the trusted network.
     """
     node = files.node
     run = node.state.jobs.active.get(task.run)
@@ -54,12 +57,14 @@ async def fetch_invitation(files: FileExchangeContext, job: Job, task: TrainingH
         invitation = DdpInvitation.model_validate_json(response)
     except (CallError, ValidationError) as error:
         raise LaunchError(f"cannot join {run.id} on {host.node}: {error}") from error
+
     address = invitation.endpoint.address
     if address != host.trusted_address or not is_in_network(address, node.jobs.host.trusted_network):
         raise LaunchError(
             f"refusing to join {run.id} at {address!r}: that is not the address of {host.node} in "
             "training.trusted_network"
         )
+
     await asyncio.to_thread(make_folder, node.folder.run(job.id))
     content = invitation.endpoint.model_dump_json().encode()
     await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT_FILE, content)

@@ -21,17 +21,19 @@ class DilocoHelperRelay:
 
     def on_job_report(self, job: Job, report: JobMessage) -> None:
         """Handle a report of a job."""
-        if report.get("event") == "ready" and (trained := self._rounds.get(job.id)) and not trained.done():
+        trained = self._rounds.get(job.id)
+        if report.get("event") == "ready" and trained is not None and not trained.done():
             trained.set_result(None)
 
     async def train_round(self, sender: str, run: str, start: WeightsRef) -> WeightsRef:
-        """Train from some weights and return the delta; RingriftError says why that has failed."""
+        """Train one round from the given weights and return the delta. Raises RingriftError if that fails."""
         helper = self._find_helper_job(sender, run)
         if helper is None or helper.job.id in self._rounds:
             raise LaunchError(f"this node is not waiting for a round of {run} from {sender}")
         job = helper.job
         folder = self._node.folder.job(helper.job.id)
-        self._rounds[job.id] = trained = asyncio.get_running_loop().create_future()
+        trained: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._rounds[job.id] = trained
         try:
             await fetch_weights(self._files, start, job.game, sender, folder / START_FILE)
             await asyncio.wait({trained, helper.task}, timeout=ROUND_S, return_when=asyncio.FIRST_COMPLETED)

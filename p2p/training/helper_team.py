@@ -30,10 +30,10 @@ from ringrift_core.training.diloco_files import (
     read_round_header,
 )
 
-CLIENT = "SHARED_RUNS"  # of the replicated state
-POLL_S = 0.25  # between two reads of the helper jobs
-LATE_S = 5.0  # a helper may take this much more than twice as long as the fastest one
-CALL_S = 10.0  # beyond the helper's own limit: a call that times out counts against the node
+CLIENT = "SHARED_RUNS"  # the client name under which commands are proposed
+POLL_S = 0.25  # interval between reads of the helper jobs
+LATE_S = 5.0  # a helper may take twice as long as the fastest one, plus this
+CALL_S = 10.0  # added to the helper's own limit, because a call that times out counts against the node
 
 logger = logging.getLogger(__name__)
 
@@ -42,8 +42,8 @@ class HelperTeam:
     """The helpers of one run of one net."""
 
     def __init__(self, files: FileExchangeContext, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
-        self.endpoint = endpoint  # of a run that can have DDP helpers
-        self._machines = 1  # in its DDP group
+        self.endpoint = endpoint  # None unless the run can have DDP helpers
+        self._machines = 1  # the size of the run's DDP group
         self.conditions: tuple[Condition, ...] = ()
         self.job = job
         self._files = files
@@ -58,8 +58,10 @@ class HelperTeam:
         """Handle a report of the run."""
         if report["event"] == "round":
             self._round_started.set()
-        elif report["event"] == "rejected" and (helper := self._helpers.get(str(report.get("helper")))):
-            self._drop_helper(helper, report.get("reason"))
+        elif report["event"] == "rejected":
+            helper = self._helpers.get(str(report.get("helper")))
+            if helper is not None:
+                self._drop_helper(helper, report.get("reason"))
         elif report["event"] == "helper_dropped":
             for job in self._list_helper_jobs():
                 if job.id == report.get("job"):
@@ -90,7 +92,10 @@ class HelperTeam:
             logger.warning("%s", self.conditions[0].summary)
 
     async def run(self) -> None:
-        """Hold rounds whenever helpers are ready, until cancelled; StorageError (grouped) if the disk fails."""
+        """Hold rounds whenever helpers are ready, until cancelled.
+
+        Raises an ExceptionGroup with a StorageError if the disk fails.
+        """
         async with asyncio.TaskGroup() as group:
             group.create_task(self._track_helpers())
             while True:
@@ -103,7 +108,7 @@ class HelperTeam:
 
     async def _track_helpers(self) -> None:
         """Follow the helper jobs in the state, and fail those that were dropped."""
-        deadlines: dict[int, float] = {}  # for getting ready, by fence
+        deadlines: dict[int, float] = {}  # when each helper must be ready, by fence
         while True:
             assigned = self._list_helper_jobs()
             ready = (job for job in assigned if job.status is JobStatus.RUNNING and job.fence not in self._dropped)
@@ -128,11 +133,11 @@ class HelperTeam:
         ]
 
     async def _deliver_round_deltas(self, changes: dict[str, Path]) -> bool:
-        """Pass the deltas to the run; return whether another round was requested."""
-        closed = RoundDeliveries(changes=changes, helpers=len(self._helpers))
+        """Pass the deltas to the run, and return whether another round was requested."""
+        deliveries = RoundDeliveries(changes=changes, helpers=len(self._helpers))
         self._round_started.clear()
-        await asyncio.to_thread(write_atomic, self.folder / CLOSED_FILE, closed.model_dump_json().encode())
-        return closed.helpers > 0
+        await asyncio.to_thread(write_atomic, self.folder / CLOSED_FILE, deliveries.model_dump_json().encode())
+        return deliveries.helpers > 0
 
     async def _collect_round_deltas(self) -> dict[str, Path]:
         """Return the files with the deltas that arrive in time, by helper."""
@@ -151,7 +156,7 @@ class HelperTeam:
             except (RingriftError, ValidationError) as error:
                 self._drop_helper(helpers[node], error)
                 return
-            if not changes and not limit.expired():
+            if not changes and not limit.expired():  # the first delta sets the deadline for the others
                 limit.reschedule(time() + max(time() - began, allowed_s) + LATE_S)
             changes[node] = path
 

@@ -14,29 +14,29 @@ from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import MACHINES_MAX
 from ringrift_core.storage import move_atomic
 
-READY_S = 180.0  # for a helper to fetch its games and start
-ROUND_S = 900.0  # for a round, with both transfers
+READY_S = 180.0  # time for a helper to fetch its games and start
+ROUND_S = 900.0  # timeout of a round, including both transfers
 
 
 class HelperRecruitRequest(BasePeerMessage):
     """How a node of 0.3.0 recruits a helper."""
 
-    fence: Count  # of the caller's assignment
+    fence: Count  # the fencing token of the caller's job
     size: NetSize
-    machines: Annotated[int, Field(ge=2, le=MACHINES_MAX)]  # that share the run
+    machines: Annotated[int, Field(ge=2, le=MACHINES_MAX)]  # how many machines share the run
 
 
 class RunHelpersRequest(BasePeerMessage):
     """How a node of 0.3.0 requests helpers from the leader."""
 
-    alone_s: Annotated[float, Field(ge=0)]  # that the rest of the run would take without them
+    alone_s: Annotated[float, Field(ge=0)]  # how long the rest of the run would take without helpers
 
 
 class HelperAssignment(BasePeerMessage):
     """The leader's response to that request."""
 
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] = 1
-    nodes: tuple[Name, ...] = ()  # that may help, the best first
+    nodes: tuple[Name, ...] = ()  # the nodes that may help, the best first
 
 
 class WeightsRef(BasePeerMessage):
@@ -46,14 +46,14 @@ class WeightsRef(BasePeerMessage):
 
 
 async def publish_weights_blob(files: FileExchangeContext, path: Path) -> WeightsRef:
-    """Let other nodes download a file; StorageError when it cannot be read."""
+    """Let other nodes download a file. Raises StorageError if it cannot be read."""
     blob, _ = await asyncio.to_thread(hash_file_chunks, path)
     files.catalogue.add_unlisted_file(blob.sha256, path)
     return WeightsRef(sha256=blob.sha256)
 
 
 async def fetch_weights(files: FileExchangeContext, ref: WeightsRef, game: str, node: str, target: Path) -> None:
-    """Download a file from a node; FetchError if it does not come, StorageError if it cannot be stored."""
+    """Download a file from a node. Raises FetchError if it does not come, and StorageError if it cannot be stored."""
     path = await files.fetcher.fetch(ref.sha256, "weights", game, [node])
     await asyncio.to_thread(_move_or_discard, path, target)
 

@@ -13,10 +13,15 @@ from p2p.exchange.manifests import RunCopyRef
 from p2p.exchange.transfer.download_installer import RUN_COPY, destination_path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
-from ringrift_core.training.run_files import migration_archive as archive
+from ringrift_core.training.run_files.migration_archive import (
+    RunArchiveHeader,
+    estimate_archive_bytes_max,
+    pack_run,
+    read_archive_header,
+)
 from ringrift_core.training.run_files.run_folder import read_saved_step
 
-UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
+UNKNOWN_S = 86_400.0  # how long to keep a copy of a job that the state lacks; the state may be stale, as after a start
 
 
 class RunCopyStore:
@@ -33,29 +38,29 @@ class RunCopyStore:
     def find_copy(self, job: str) -> RunCopyRef | None:
         """Return the copy of a run that is here."""
         with self._lock:
-            found = (
+            copies = (
                 RunCopyRef(sha256=path.stem, size_bytes=path.stat().st_size, step=header.step)
                 for path, header in self._list_copies()
                 if header.job == job
             )
-            return max(found, key=lambda it: it.step, default=None)
+            return max(copies, key=lambda copy: copy.step, default=None)
 
     def pack_run_if_newer(self, job: Job) -> RunCopyRef | None:
-        """Return the copy of a run, made now if the run's folder has a newer state; None when neither exists.
+        """Return the copy of a run, made now if the run's folder has a newer state, or None when neither exists.
 
-        StorageError when the disk fails.
+        Raises StorageError when the disk fails.
         """
         run = self._folder.run(job.id)
         with self._lock:
-            held = self.find_copy(job.id)
+            old_copy = self.find_copy(job.id)
             step = read_saved_step(run)
-            if step > (0 if held is None else held.step) and archive.estimate_archive_bytes_max(run) <= SIZE_MAX:
-                self._pack_copy(run, archive.RunArchiveHeader(job=job.id, game=job.game, step=step))
+            if step > (0 if old_copy is None else old_copy.step) and estimate_archive_bytes_max(run) <= SIZE_MAX:
+                self._pack_copy(run, RunArchiveHeader(job=job.id, game=job.game, step=step))
                 return self.find_copy(job.id)
-            return held
+            return old_copy
 
     def delete_other_copies(self, job: str, sha256: str | None) -> None:
-        """Delete the copies of a job but for one; None: all."""
+        """Delete all copies of a job except the one with this digest, if one is given."""
         with self._lock:
             for path, header in [*self._list_copies()]:
                 if header.job == job and path.stem != sha256:
@@ -74,12 +79,12 @@ class RunCopyStore:
                 if header.job in state.jobs.finished or (header.job not in state.jobs.active and is_old):
                     path.unlink(missing_ok=True)
 
-    def _pack_copy(self, run: Path, header: archive.RunArchiveHeader) -> None:
+    def _pack_copy(self, run: Path, header: RunArchiveHeader) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
         staged = self._folder.run_copies / f"{TEMP_PREFIX}{header.job}"
         try:
-            archive.pack_run(run, staged, header)
+            pack_run(run, staged, header)
             with staged.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             move_atomic(staged, self.path(sha256))
@@ -89,9 +94,9 @@ class RunCopyStore:
             staged.unlink(missing_ok=True)
         self.delete_other_copies(header.job, sha256)
 
-    def _list_copies(self) -> Iterator[tuple[Path, archive.RunArchiveHeader]]:
+    def _list_copies(self) -> Iterator[tuple[Path, RunArchiveHeader]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):
             try:
-                yield path, archive.read_archive_header(path)
+                yield path, read_archive_header(path)
             except StorageError:  # the disk has damaged it
                 continue

@@ -27,7 +27,7 @@ COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs.moved_training")
 REQUEST_S = 20.0  # a node that has just stopped the training makes the copy first
 REQUESTS_AT_ONCE = 32
 READ_S = 180.0  # importing torch takes most of it on a busy machine
-REFUSED = 2  # exit code of the child process
+REFUSED = 2  # the child's exit code for a copy from which the job cannot continue
 TEXT_CHARS_MAX = 500
 
 logger = logging.getLogger(__name__)
@@ -43,12 +43,13 @@ class RunRestorer:
 
     async def restore_newest(self, job: Job) -> None:
         """Replace the run in the folder of a training by the newest copy, if that has come further."""
-        here = await asyncio.to_thread(read_saved_step, self._node.folder.run(job.id))
+        local_step = await asyncio.to_thread(read_saved_step, self._node.folder.run(job.id))
         for ref, holders in await self._find_copies(job):
-            if ref.step <= here:
+            if ref.step <= local_step:
                 return
             try:
-                await self._install_copy(job, await self._files.fetcher.fetch(ref.sha256, "run", job.game, holders))
+                copy = await self._files.fetcher.fetch(ref.sha256, "run", job.game, holders)
+                await self._install_copy(job, copy)
             except (FetchError, StorageError) as error:
                 logger.warning("%s cannot continue from step %d: %s", job.id, ref.step, error)
             else:
@@ -63,9 +64,9 @@ class RunRestorer:
 
     async def _find_copies(self, job: Job) -> list[tuple[RunCopyRef, list[str]]]:
         """Return the copies of a run, the newest first, each with the other nodes that have it."""
-        found: dict[RunCopyRef, list[str]] = {}
-        if (own := await asyncio.to_thread(self._store.find_copy, job.id)) is not None:
-            found[own] = []
+        holders: dict[RunCopyRef, list[str]] = {}
+        if (local_copy := await asyncio.to_thread(self._store.find_copy, job.id)) is not None:
+            holders[local_copy] = []
         slots = asyncio.Semaphore(REQUESTS_AT_ONCE)
 
         async def query(node: str) -> None:
@@ -77,17 +78,17 @@ class RunRestorer:
                     ref = RunCopyRef.model_validate_json(response)
                 except (CallError, ValidationError):  # it has none, or an older version
                     return
-            found.setdefault(ref, []).append(node)
+            holders.setdefault(ref, []).append(node)
 
         async with asyncio.TaskGroup() as group:
             for node in self._files.live_peers():
                 group.create_task(query(node))
-        return sorted(found.items(), key=lambda it: it[0].step, reverse=True)
+        return sorted(holders.items(), key=lambda entry: entry[0].step, reverse=True)
 
     async def _install_copy(self, job: Job, copy: Path) -> None:
         """Have a child process check a copy and put it into the folder of the job.
 
-        StorageError if that fails; a copy from which the job cannot continue is deleted.
+        Raises StorageError if that fails; a copy from which the job cannot continue is deleted.
         """
         spec = build_job_spec(job, self._node.folder, cores=1, seed=0).model_dump_json()
         try:

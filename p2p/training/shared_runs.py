@@ -17,7 +17,7 @@ from p2p.training.helper_team import CLIENT, HelperTeam
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.group_messages import GroupEndpoint
 
-CHECK_S = 1.0  # between two checks whether a run has ended
+CHECK_S = 1.0  # interval between checks whether a run has ended
 STATE_LAG_CHECKS = 10  # a helper may learn of its job before this node does
 
 logger = logging.getLogger(__name__)
@@ -55,7 +55,10 @@ class MultiNodeRunCoordinator:
         return [condition for team in self._teams.values() for condition in team.conditions]
 
     async def admit_ddp_helper(self, sender: str, run: str) -> DdpInvitation:
-        """Let a node join the DDP group of a run here; RingriftError unless the node has one of its helper jobs."""
+        """Let a node join the DDP group of a run here.
+
+        Raises RingriftError unless the node has one of its helper jobs.
+        """
         team = self._teams.get(run)
         if team is None or team.endpoint is None:
             raise LaunchError(f"{run} is not listening for helpers on this node")

@@ -53,14 +53,20 @@ class TrustedAddressReporter:
             text = f"{name} cannot share runs: {error}"
             self.conditions = (Condition(type=kind, message=text, remedy=remedy, node=name),)
             return ""
+
         members = self._node.state.members
-        own = members.get(name)
-        self.conditions = () if own is None else tuple(duplicate_address_conditions(own, members.values()))
+        own_member = members.get(name)
+        self.conditions = (
+            () if own_member is None else tuple(duplicate_address_conditions(own_member, members.values()))
+        )
         return "" if interface is None else interface.address
 
 
 def duplicate_address_conditions(own: Member, members: Iterable[Member]) -> Iterator[Condition]:
-    """A condition if another machine reports the same address. Nodes that share a machine share their hosts too."""
+    """Yield a condition if another machine reports the same address.
+
+    Nodes that share a machine share their hosts too.
+    """
     if not own.trusted_address or not own.hosts:
         return
     for other in members:

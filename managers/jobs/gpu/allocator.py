@@ -32,9 +32,9 @@ from ringrift_core.system.resources import usable_cores
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores
 WHOLE_GPU_PREFIX = "GPU-"  # prefix of the UUID of a whole GPU; that of a slice begins with MIG-
-DEVICE_CHARS_MAX = 100  # of a device's name
-POLL_S = 0.25  # between two checks by a process that waits for a GPU
-PREEMPTION_S = 60.0  # for selfplay to exit after its preemption
+DEVICE_CHARS_MAX = 100  # longest device name that is kept
+POLL_S = 0.25  # polling interval of a process that waits for a GPU
+PREEMPTION_S = 60.0  # how long preempted selfplay may take to exit
 
 logger = logging.getLogger(__name__)
 
@@ -49,10 +49,12 @@ class GpuAllocator:
         devices: Callable[[], tuple[Gpu, ...]] = tuple,
         selfplay_max: Callable[[], float | None] = lambda: None,
     ) -> None:
-        """`slots(devices)` jobs share each of this many devices; `devices` returns them as last probed.
+        """Create an allocator without grants.
 
-        `selfplay_max()` processes fit the host's memory, and fewer run if they fill the GPUs. With None, selfplay takes
-        every slot that has memory, and the rest runs on cores.
+        `devices()` returns the GPUs as last probed. `slots(n)` is how many jobs may share each of n GPUs.
+
+        `selfplay_max()` is how many selfplay processes fit the host's memory; fewer run if they fill the GPUs. If it
+        returns None, selfplay takes every slot that has memory, and the rest runs on cores.
         """
         self.devices = devices
         self._slots = slots
@@ -70,14 +72,15 @@ class GpuAllocator:
         devices: Callable[[], tuple[Gpu, ...]],
         host_bytes: Callable[[], int | None] = lambda: None,
     ) -> "GpuAllocator":
-        """The allocator of a node with these settings on this machine, which has `host_bytes()` of memory if known."""
+        """Create the allocator for a node's settings. `host_bytes()` returns the machine's memory, if known."""
         live = settings if isinstance(settings, LiveSettings) else LiveSettings(settings)
         cores = live.local.node.cores or usable_cores()
 
         def selfplay_max() -> float | None:
             if live.local.uses_slurm or live.for_own_jobs.jobs.gpu_slots_per_device != "auto":
                 return None
-            return selfplay_processes_max(memory, len(devices())) if (memory := host_bytes()) else inf
+            memory_bytes = host_bytes()
+            return selfplay_processes_max(memory_bytes, len(devices())) if memory_bytes else inf
 
         def slots(count: int) -> int:
             return jobs_per_gpu_max(cores, count, live.for_own_jobs)
@@ -108,7 +111,7 @@ class GpuAllocator:
         )
 
     def must_wait_for_gpu(self, task: Task) -> bool:
-        """Whether a job that has found no GPU should wait for one instead of running on cores."""
+        """Return whether a job that has found no GPU should wait for one instead of running on cores."""
         now = self._monotonic()
         ledgers = self._refresh_ledgers()
         if task.kind == "trial":
@@ -121,53 +124,58 @@ class GpuAllocator:
         return any(ledger.has_cuda for ledger in ledgers) and now - self._refused_at < GPU_WAIT_S
 
     def get(self, job: str) -> GpuGrant | None:
-        """The grant of a process, if it has one."""
+        """Return the grant of a process, if it has one."""
         return self._grants.get(job)
 
     def granted_gpus(self, job: str) -> tuple[Gpu, ...]:
-        """The GPUs that a process has."""
+        """Return the GPUs that a process has."""
         return self._grants[job].gpus if job in self._grants else ()
 
     def try_allocate(self, job: str, kind: str, count: int = 1, *, preemptible: bool = True) -> tuple[Gpu, ...]:
-        """Grant a process up to `count` GPUs, without preempting others; only selfplay can be `preemptible`."""
+        """Grant a process up to `count` GPUs, without preempting others. Only selfplay can be `preemptible`."""
         now = self._monotonic()
         ledgers = self._refresh_ledgers()
         slots = self._slots(len(ledgers))
         preemptible = preemptible and kind == "selfplay"
-        fitting = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
-        if preemptible and (limit := self._selfplay_max()) is not None:
+        candidates = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
+        limit = self._selfplay_max() if preemptible else None
+        if limit is not None:
             fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < limit
-            fitting = [ledger for ledger in fitting if fits_host and ledger.needs_more_selfplay(now)]
+            candidates = [ledger for ledger in candidates if fits_host and ledger.needs_more_selfplay(now)]
 
         def penalties(ledger: GpuLedger) -> tuple[float, ...]:
             is_short = ledger.free_bytes() < required_gpu_bytes(kind)
             return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
 
-        if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in fitting):
+        if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in candidates):
             count = 1  # slices of a GPU cannot train together
-        chosen = sorted(fitting, key=penalties)[:count]
-        gpus = tuple(ledger.gpu for ledger in chosen)
+        chosen_ledgers = sorted(candidates, key=penalties)[:count]
+        gpus = tuple(ledger.gpu for ledger in chosen_ledgers)
         grant = GpuGrant(gpus, kind, preemptible, is_exclusive=job == self._crowded_out)
-        for ledger, gpu in zip(chosen, gpus, strict=True):
-            self._grants[job] = ledger.grants[job] = grant
+        for ledger, gpu in zip(chosen_ledgers, gpus, strict=True):
+            ledger.grants[job] = grant
+            self._grants[job] = grant
             logger.info("job %s was assigned GPU %d (%s, %s)", job, gpu.index, gpu.name, cuda_device_id(gpu))
         return grant.gpus
 
     async def acquire(
         self, job: str, task: Task, parent_size: str | None = None, devices: int | None = None
     ) -> tuple[Gpu, ...]:
-        """Grant a job its GPUs and wait until preempted selfplay has freed their memory; none if they lack capacity.
+        """Grant a job its GPUs, and wait until preempted selfplay has freed their memory.
+
+        Returns no GPUs if they lack capacity.
 
         `parent_size` is that of the net from which a run continues. Call `release` even after a cancellation.
         `devices` overrides the number of GPUs that the task can use.
         """
-        process = effective_task(task)
-        gpus = self.try_allocate(job, process.kind, devices or job_devices_max(task), preemptible=False)
+        process_task = effective_task(task)
+        gpus = self.try_allocate(job, process_task.kind, devices or job_devices_max(task), preemptible=False)
         ledgers = [self._ledgers[gpu.index] for gpu in gpus]
-        if isinstance(process, TrainingTask):
+        if isinstance(process_task, TrainingTask):
             for ledger in ledgers:
-                ledger.reserve_training_memory(estimate_training_bytes(process, parent_size, len(gpus)))
-        if gpus and not await self._wait_for_preemption(job, process.kind, ledgers):
+                ledger.reserve_training_memory(estimate_training_bytes(process_task, parent_size, len(gpus)))
+
+        if gpus and not await self._wait_for_preemption(job, process_task.kind, ledgers):
             self.release(job)
             gpus = ()
         if task.kind == "training" and not gpus:
@@ -175,14 +183,16 @@ class GpuAllocator:
         return gpus
 
     def check_device_report(self, job: str, report: JobMessage) -> None:
-        """Check a job's report: logs a device that was not granted, and starts a cooldown for one that has failed."""
+        """Update a job's grant from a report. Logs an unexpected device, and starts a cooldown if a GPU has failed."""
         grant = self._grants.get(job)
         event = report.get("event")
         device = reported_device(report)
-        if warning := describe_device_mismatch("" if grant is None else cuda_visible_devices(grant.gpus), device):
+        granted_devices = "" if grant is None else cuda_visible_devices(grant.gpus)
+        if warning := describe_device_mismatch(granted_devices, device):
             logger.warning("job %s: %s", job, warning)
         if grant is None:
             return
+
         grant.out_of_memory |= event == OUT_OF_MEMORY_EVENT
         for ledger in (self._ledgers[gpu.index] for gpu in grant.gpus):
             if device:
@@ -193,7 +203,9 @@ class GpuAllocator:
                 ledger.training_cooldown_s = COOLDOWN_S
                 self._refused_at = inf
             elif event == "device_failed":
-                if not (grant.out_of_memory and any(other is not grant for other in ledger.preemptible_grants)):
+                # Running out of memory beside selfplay is not the GPU's fault. A run then gets the GPU to itself.
+                is_beside_selfplay = any(other is not grant for other in ledger.preemptible_grants)
+                if not (grant.out_of_memory and is_beside_selfplay):
                     ledger.record_failure(grant.kind, self._monotonic())
                 elif grant.kind == "training":
                     self._crowded_out = job
@@ -206,12 +218,14 @@ class GpuAllocator:
                 ledger.released_at = self._monotonic()
 
     async def _wait_for_preemption(self, job: str, kind: str, ledgers: list[GpuLedger]) -> bool:
+        """Preempt selfplay on these GPUs as needed, and return whether the job then fits on all of them."""
         for _ in range(round(PREEMPTION_S / POLL_S)):
             self._refresh_ledgers()
             ready = [ledger.preempt_selfplay(job, self._monotonic()) for ledger in ledgers]
             if all(ready):
                 break
             await asyncio.sleep(POLL_S)
+
         fits = True
         for ledger in ledgers:
             is_short = ledger.free_bytes(job) < required_gpu_bytes(kind)
@@ -222,7 +236,7 @@ class GpuAllocator:
         return fits
 
     def _refresh_ledgers(self) -> list[GpuLedger]:
-        """The ledgers of the present GPUs, updated with the latest probe."""
+        """Return the ledgers of the present GPUs, updated with the latest probe."""
         devices = self.devices()
         for gpu in devices:
             self._ledgers.setdefault(gpu.index, GpuLedger(gpu)).record_probe(gpu, self._monotonic())
@@ -230,25 +244,25 @@ class GpuAllocator:
 
 
 def cuda_device_id(gpu: Gpu) -> str:
-    """The name of a device in CUDA_VISIBLE_DEVICES: its UUID, or its number if the driver gives none."""
+    """Return the name of a device in CUDA_VISIBLE_DEVICES: its UUID, or its number if the driver gives none."""
     return gpu.uuid or str(gpu.index)
 
 
 def cuda_visible_devices(gpus: Iterable[Gpu]) -> str:
-    """The value of CUDA_VISIBLE_DEVICES for a job that was granted these devices."""
+    """Return the value of CUDA_VISIBLE_DEVICES for a job that was granted these devices."""
     return ",".join(map(cuda_device_id, gpus))
 
 
 def reported_device(report: JobMessage) -> str:
-    """The device on which a job's net has computed, if this is the report about it; else ""."""
+    """Return the device that a `device` report names, or "" for any other report."""
     return one_line(str(report.get("device")), DEVICE_CHARS_MAX) if report.get("event") == "device" else ""
 
 
 def describe_device_mismatch(granted: str, device: str) -> str:
-    """Why a job computes elsewhere than on the device that it was granted, and what to do; "" when it does not.
+    """Return a warning with advice if a job is not computing on the device that it was granted, else "".
 
-    `granted` has the UUID of that device, or several, "" if there is none. `device` is the one that the job reports, ""
-    before its net has computed.
+    `granted` lists the granted UUIDs, and is empty for a job on cores. `device` is what the job has reported, and is
+    empty until its net has computed.
     """
     if not device or device in (granted or CPU).split(","):
         return ""

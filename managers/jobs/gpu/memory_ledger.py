@@ -15,28 +15,28 @@ from ringrift_core.nn.architecture_presets import NetArch
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 
 GIB = 1 << 30
-PROCESS_BYTES = GIB  # of a process that only evaluates positions; its CUDA context takes half
-TRAINING_BYTES_MIN = 3 * GIB  # with which any net trains, if need be by splitting its batches
+PROCESS_BYTES = GIB  # GPU memory of a process that only evaluates positions; its CUDA context takes half
+TRAINING_BYTES_MIN = 3 * GIB  # enough to train any net, if need be by splitting its batches
 WEIGHT_COPIES = 6  # the net, its average, gradients, DDP's buckets and AdamW's two moments
 ACTIVATION_BYTES = 10  # per sample, cell, channel and block, in 16 bits, with the padding of hex boards and some slack
 OUTER_BLOCKS = 2  # the inputs and the heads take as much as this many blocks
-COOLDOWN_S = 300.0  # after a failure on a GPU; it doubles while training keeps failing there
+COOLDOWN_S = 300.0  # how long a GPU is avoided after a failure; doubles while training keeps failing there
 COOLDOWN_MAX_S = 3600.0
-PROBE_S = 5.0  # until the node's next probe shows the memory of an ended process as free
+PROBE_S = 5.0  # delay until a probe shows the memory of an ended process as free
 FULL_PERCENT = 95.0
-FULL_S = 10.0  # for which a full GPU still counts as full: its load dips with each new net
-SELFPLAY_MIN = 3  # processes that start whatever the load, which may be that of a run or of another program
-STARTING_MAX = 4  # selfplay processes whose load and memory no probe has seen yet
-RESERVE_SHARE_MAX = 0.5  # of a GPU's memory; a run that could use more splits its batches
+FULL_S = 10.0  # how long a full GPU still counts as full, since its load dips with each new net
+SELFPLAY_MIN = 3  # this many processes start regardless of the load, which may come from a run or another program
+STARTING_MAX = 4  # limit on selfplay processes whose load and memory no probe has seen yet
+RESERVE_SHARE_MAX = 0.5  # largest share of a GPU's memory reserved for training; a larger run splits its batches
 
 
 def required_gpu_bytes(kind: str) -> int:
-    """Free memory without which a job of a kind does not start on a GPU."""
+    """Return the free GPU memory that a job of this kind needs to start."""
     return TRAINING_BYTES_MIN if kind == "training" else PROCESS_BYTES
 
 
 def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
-    """Memory on each GPU with which a run need not split its batches, on a node with this many GPUs."""
+    """Estimate the memory per GPU that a run needs to avoid splitting its batches, given the node's GPU count."""
     size = task.rival_size or task.size or parent_size or ""
     try:
         arch = NetArch.parse(size)
@@ -54,7 +54,7 @@ class GpuGrant:
     """The GPUs that were granted to a process."""
 
     gpus: tuple[Gpu, ...]
-    kind: str  # of the job
+    kind: str  # the job's kind
     preemptible: bool = False  # selfplay that the node may stop and start again
     settled_at: float = inf  # when it first computed; from then on the driver's free memory includes its use
     on_gpu: bool = False  # it has reported that its net computes there
@@ -69,12 +69,12 @@ class GpuLedger:
 
     gpu: Gpu  # as last probed
     grants: dict[str, GpuGrant] = field(default_factory=dict)  # by process, oldest first
-    reserve_bytes: int = TRAINING_BYTES_MIN  # that selfplay leaves free: what the latest run could use
+    reserve_bytes: int = TRAINING_BYTES_MIN  # memory that selfplay leaves free, sized for the latest run
     released_at: float = -inf
     full_at: float = -inf
     has_cuda: bool = True  # False: the processes that were granted this GPU computed on the CPU
     is_low_on_memory: bool = False  # the latest run had too little memory even without selfplay
-    cooldown_until: float = -inf  # for all but training
+    cooldown_until: float = -inf  # applies to all jobs except training
     training_cooldown_until: float = -inf
     training_cooldown_s: float = COOLDOWN_S
 
@@ -89,22 +89,25 @@ class GpuLedger:
         return [grant for grant in self.grants.values() if grant.preemptible]
 
     def free_bytes(self, without: str = "") -> float:
-        """Free memory, less that promised to starting processes other than `without`; infinite if unknown."""
+        """Return the free memory minus what starting processes will take, or infinity if it is unknown.
+
+        The process named by `without` is not subtracted.
+        """
         if self.gpu.memory_free_bytes is None:
             return inf
         starting = (grant for name, grant in self.grants.items() if grant.settled_at == inf and name != without)
         return self.gpu.memory_free_bytes - sum(required_gpu_bytes(grant.kind) for grant in starting)
 
     def is_healthy(self, now: float) -> bool:
-        """Whether selfplay and matches may use this GPU."""
+        """Return whether selfplay and matches may use this GPU."""
         return not self.gpu.trouble and now >= self.cooldown_until
 
     def is_recently_used(self, now: float) -> bool:
-        """Whether the latest probe may include processes of this node."""
+        """Return whether the latest probe may include processes of this node."""
         return bool(self.grants) or now - self.released_at < PROBE_S
 
     def cannot_train_reason(self, now: float) -> str:
-        """Why no run can use this GPU even if the node's other jobs leave it, and what to do; "" if one can."""
+        """Return why training could not use this GPU even without the node's other jobs, with advice, or ""."""
         if self.gpu.trouble:
             return f"cannot be used ({self.gpu.trouble}): check dmesg and restart the machine"
         if not self.has_cuda:
@@ -121,36 +124,46 @@ class GpuLedger:
         return ""
 
     def can_admit(self, kind: str, slots: int, now: float) -> bool:
-        """Whether a process may start here; for all but selfplay, if need be after preempting selfplay."""
-        if self.cannot_train_reason(now) if kind == "training" else not self.is_healthy(now):
+        """Return whether a process may start on this GPU. Jobs other than selfplay may count on preempting selfplay."""
+        is_usable = not self.cannot_train_reason(now) if kind == "training" else self.is_healthy(now)
+        if not is_usable:
             return False
+
         if kind == "selfplay":
             reserve = self.reserve_bytes if self.grants else 0  # a small GPU still plays between runs
             is_exclusive = self.gpu.exclusive or any(grant.is_exclusive for grant in self.grants.values())
             has_slot = len(self.grants) < (1 if is_exclusive else slots)
             return has_slot and self.free_bytes() >= PROCESS_BYTES + reserve
+
+        # Other jobs compete for slots only with each other.
         others = [grant for grant in self.grants.values() if grant.kind != "selfplay"]
         if len(others) >= slots or (self.gpu.exclusive and len(self.grants) > len(self.preemptible_grants)):
             return False
+
+        # Only the first match may use the memory that is reserved for training.
         matches = sum(grant.kind != "training" for grant in others)
         spare_bytes = (self.gpu.memory_bytes or inf) - self.reserve_bytes
         if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
             return False
+
         may_get_more = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
         return self.free_bytes() >= required_gpu_bytes(kind) or may_get_more
 
     def needs_more_selfplay(self, now: float) -> bool:
-        """Whether one more selfplay process would get more work out of this GPU."""
-        if len(playing := self.preemptible_grants) < SELFPLAY_MIN:
+        """Return whether one more selfplay process would get more work out of this GPU."""
+        selfplay_grants = self.preemptible_grants
+        if len(selfplay_grants) < SELFPLAY_MIN:
             return True
         if now - self.full_at < FULL_S:
             return False
-        if (busy := self.gpu.busy_percent) is None:
+        if (busy_percent := self.gpu.busy_percent) is None:
             return True
-        starting = sum(now - grant.settled_at < PROBE_S for grant in playing)
-        measured = len(playing) - starting
-        would_fill = measured > 0 and busy * len(playing) / measured >= FULL_PERCENT
-        return starting < STARTING_MAX and not would_fill
+
+        # Extrapolate the measured load to the processes that are still starting.
+        starting_count = sum(now - grant.settled_at < PROBE_S for grant in selfplay_grants)
+        measured_count = len(selfplay_grants) - starting_count
+        would_fill = measured_count > 0 and busy_percent * len(selfplay_grants) / measured_count >= FULL_PERCENT
+        return starting_count < STARTING_MAX and not would_fill
 
     def record_probe(self, gpu: Gpu, now: float) -> None:
         """Record the latest probe."""
@@ -164,23 +177,24 @@ class GpuLedger:
         self.reserve_bytes = max(TRAINING_BYTES_MIN, min(wanted_bytes, limit))
 
     def preempt_selfplay(self, process: str, now: float) -> bool:
-        """Revoke the newest selfplay until a process has its memory; True once nothing is left to wait for."""
-        playing = self.preemptible_grants
+        """Revoke the newest selfplay grants until a process has its memory. Return True once it need not wait."""
+        selfplay_grants = self.preemptible_grants
         wanted_bytes = self.reserve_bytes if self.grants[process].kind == "training" else PROCESS_BYTES
-        if playing and (self.gpu.exclusive or self.grants[process].is_exclusive):
-            surplus = playing
+        if selfplay_grants and (self.gpu.exclusive or self.grants[process].is_exclusive):
+            surplus = selfplay_grants
         elif (free_bytes := self.free_bytes(process)) >= wanted_bytes:
             return True
-        elif any(grant.revoked for grant in playing) or now - self.released_at < PROBE_S:
+        elif any(grant.revoked for grant in selfplay_grants) or now - self.released_at < PROBE_S:
             return False
         else:
-            surplus = playing[-ceil((wanted_bytes - free_bytes) / PROCESS_BYTES) :]
+            surplus_count = ceil((wanted_bytes - free_bytes) / PROCESS_BYTES)
+            surplus = selfplay_grants[-surplus_count:]
         for grant in surplus:
             grant.revoked = True
         return not surplus
 
     def record_failure(self, kind: str, now: float) -> None:
-        """Start a cooldown after a process has failed on the GPU; only a failed run keeps runs away."""
+        """Start a cooldown after a process has failed on the GPU. Only a failed run keeps runs away."""
         self.cooldown_until = now + COOLDOWN_S
         if kind == "training" and now >= self.training_cooldown_until:  # each rank reports the same failure
             self.training_cooldown_until = now + self.training_cooldown_s

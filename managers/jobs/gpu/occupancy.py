@@ -9,7 +9,7 @@ from ringrift_core.system.resources import usable_cores
 
 
 def count_jobs_per_gpu(jobs: JobManager, settings: Settings) -> GpuJobAllocation:
-    """How the jobs use the GPUs now; it reads files, so call it in a thread."""
+    """Count the jobs that are computing on each GPU. Reads files, so call it in a thread."""
     running = tuple(jobs.running.values())
     counts = Counter(index for job in running if "device" in job.progress for index in job.gpus)  # not while starting
     slots = settings.jobs.gpu_slots_per_device

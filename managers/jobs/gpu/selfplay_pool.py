@@ -19,8 +19,8 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 
-ROTATION_S = 120.0  # between two processes that give up their GPU for another configuration
-REPORT_EVERY_S = 10.0  # on standby, so that the job's measured speed falls to zero
+ROTATION_S = 120.0  # how often a process gives up its GPU for another configuration
+REPORT_EVERY_S = 10.0  # interval of reports on standby, which let the job's measured speed fall to zero
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ class SelfplayGpuPool:
     """Divides the GPUs among the open-ended selfplay of one node."""
 
     def __init__(self, grants: GpuAllocator, launcher: ports.Launcher, stop_s: Callable[[], float]) -> None:
-        """`stop_s()` is how long a process may take to save its games and exit."""
+        """Create an empty pool. `stop_s()` is how long a process may take to save its games and exit."""
         self.grants = grants
         self.launcher = launcher
         self.stop_s = stop_s
@@ -39,7 +39,7 @@ class SelfplayGpuPool:
         self._uses_cores = False
 
     async def start(self, request: ports.LaunchRequest, game: str) -> ports.JobProcess:
-        """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
+        """Start a process like `Launcher.start`, on a GPU that the pool chooses. It may begin on standby.
 
         The caller reads the child's reports to their end, and passes them to `GpuAllocator.check_device_report`.
         """
@@ -54,7 +54,7 @@ class SelfplayGpuPool:
         return process
 
     def placement(self, process: str) -> str | None:
-        """Where a process should run: on the GPU with this name, on its core (""), or nowhere (None)."""
+        """Return where a process should run: on the GPU with this name, on its core (""), or nowhere (None)."""
         now = asyncio.get_running_loop().time()
         if now - self._scheduled_at >= POLL_S:
             self._scheduled_at = now
@@ -65,9 +65,10 @@ class SelfplayGpuPool:
 
     def requeue_if_revoked(self, process: str) -> None:
         """Free the revoked GPU of a process that is not running."""
-        if (grant := self.grants.get(process)) is not None and grant.revoked:
+        grant = self.grants.get(process)
+        if grant is not None and grant.revoked:
             self.grants.release(process)
-            self._games[process] = self._games.pop(process)
+            self._games[process] = self._games.pop(process)  # move it to the end of the queue
 
     def remove(self, process: str) -> None:
         """Forget a process that has ended for good."""
@@ -83,16 +84,22 @@ class SelfplayGpuPool:
             return playing[self._games[process]] / assigned[self._games[process]]
 
         waiting = [name for name in self._games if not self.grants.get(name)]
-        while waiting and self.grants.try_allocate(first := min(waiting, key=share), "selfplay"):
-            waiting.remove(first)
-            playing[self._games[first]] += 1
+        while waiting:
+            neediest = min(waiting, key=share)
+            if not self.grants.try_allocate(neediest, "selfplay"):
+                break
+            waiting.remove(neediest)
+            playing[self._games[neediest]] += 1
         self._uses_cores = self.grants.should_spill_to_cpu
+
+        # While processes wait, periodically take a GPU from the configuration with the largest share.
         if self._uses_cores or not waiting or self._rotated_at is None:
             self._rotated_at = now
         elif now - self._rotated_at >= ROTATION_S:
             self._rotated_at = now
-            ahead = max((name for name in self._games if self.grants.get(name)), key=share, default="")
-            if (grant := self.grants.get(ahead)) is not None and share(ahead) > min(map(share, waiting)):
+            best_served = max((name for name in self._games if self.grants.get(name)), key=share, default="")
+            grant = self.grants.get(best_served)
+            if grant is not None and share(best_served) > min(map(share, waiting)):
                 grant.revoked = True
 
 
@@ -103,7 +110,7 @@ class PooledSelfplayProcess:
         self._pool = pool
         self._request = request
         self._child: ports.JobProcess | None = None
-        self._gpu = ""  # of the latest launch
+        self._gpu = ""  # the placement of the latest launch
         self._launches = 0
         self._launching = asyncio.Lock()
         self._is_moving = False  # the child was signalled to exit because its placement has changed
@@ -118,23 +125,27 @@ class PooledSelfplayProcess:
 
     @property
     def pid(self) -> int:
-        """The id of the process; ProcessLookupError on standby."""
+        """The process id. Raises ProcessLookupError on standby."""
         if self._child is None:
             raise ProcessLookupError(f"{self.name} is on standby")
         return self._child.pid
 
     async def launch_if_placed(self) -> None:
-        """Launch the process if it has a placement; raises as `Launcher.start` does."""
+        """Launch the process if it has a placement. Raises as `Launcher.start` does."""
         async with self._launching:
             self._pool.requeue_if_revoked(self.name)
-            if self._is_stopped or (gpu := self._pool.placement(self.name)) is None:
+            gpu = None if self._is_stopped else self._pool.placement(self.name)
+            if gpu is None:
                 return
             request = replace(self._request, gpu=gpu or None)
             if self._launches:  # the same seed would play the same openings again
                 spec = SelfplaySpec.model_validate_json(request.spec)
                 spec = spec.model_copy(update={"seed": derive_seed(str(spec.seed), self._launches)})
                 request = replace(request, spec=spec.model_dump_json().encode())
-            self._gpu, self._launches, self._is_moving = gpu, self._launches + 1, False
+
+            self._gpu = gpu
+            self._launches += 1
+            self._is_moving = False
             self._child = await self._pool.launcher.start(request)
 
     async def reports(self) -> AsyncIterator[ports.JobMessage]:
@@ -149,7 +160,9 @@ class PooledSelfplayProcess:
                     child_exit = await self.wait()
                     if not self._is_moving:
                         return
-                    self._child, self._exit, reported_at = None, replace(self._exit, cpu_s=child_exit.cpu_s), -inf
+                    self._child = None
+                    self._exit = replace(self._exit, cpu_s=child_exit.cpu_s)
+                    reported_at = -inf
                     self._pool.requeue_if_revoked(self.name)
                 if clock() - reported_at >= REPORT_EVERY_S:
                     reported_at = clock()
@@ -162,7 +175,7 @@ class PooledSelfplayProcess:
             self._pool.remove(self.name)
 
     async def wait(self) -> ports.JobExit:
-        """How the process has ended; call this after the last report."""
+        """Return how the process has ended. Call this after the last report."""
         if self._child is None:
             return self._exit
         child_exit = await self._child.wait()
@@ -179,23 +192,25 @@ class PooledSelfplayProcess:
             await child.stop(grace_s)
 
     def usage(self) -> ports.JobUsage:
-        """The resources that it uses; standby does not count as silence."""
+        """Return the resources that it uses. Standby does not count as silence."""
         usage = ports.JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
         return replace(usage, cpu_s=usage.cpu_s + self._exit.cpu_s)
 
     async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
-        earlier = self._totals
-        watching = asyncio.ensure_future(self._stop_when_reassigned(child))
+        earlier_totals = self._totals
+        watcher = asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
             async for report in child.reports():
                 if (event := report.get("event")) in SUMMED_EVENTS:
-                    counts = {key: value + earlier.get(key, 0) for key, value in report.items() if type(value) is int}
-                    self._totals = earlier | counts
+                    counts = {
+                        key: value + earlier_totals.get(key, 0) for key, value in report.items() if type(value) is int
+                    }
+                    self._totals = earlier_totals | counts
                     yield {**report, **counts, "event": "progress" if self._is_moving else event, "standby": 0}
                 elif event != "device" or self._has_same_placement():  # else it would be compared with the next grant
                     yield report
         finally:
-            watching.cancel()
+            watcher.cancel()
 
     def _has_same_placement(self) -> bool:
         return self._pool.placement(self.name) == self._gpu

@@ -6,7 +6,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import JobMessage
 from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
 
-LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
+# How long a condition outlasts its job; the next job probably falls back too, and must not raise a new alarm
+LINGER_S = 600.0
 REMEDIES: Mapping[str, str] = {
     ComputeFallback.COMPILE: (
         "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`"
@@ -46,6 +47,6 @@ class GpuSlowModeTracker:
             )
 
     def active_warnings(self) -> list[Condition]:
-        """The fallbacks of jobs that are running or have ended recently."""
+        """Return the fallbacks of jobs that are running or have ended recently."""
         recent = {kind for (kind, _), at in self._reported_at.items() if self._monotonic() - at < LINGER_S}
         return [condition for kind, condition in self._latest.items() if kind in recent]

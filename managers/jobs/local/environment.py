@@ -13,12 +13,12 @@ MULTITHREADED_KINDS = frozenset({"training"})  # the kinds that use all their co
 
 
 def build_job_environment(inherited: Mapping[str, str], request: LaunchRequest, mark: str) -> dict[str, str]:
-    """The inherited variables without secrets, with the threads and the GPUs that the job was granted."""
+    """Return the inherited variables without secrets, with the threads and the GPUs that the job was granted."""
     environment = without_secrets(inherited)
     threads = request.cores if request.kind in MULTITHREADED_KINDS else 1
-    own = {DEVICES_VAR: request.gpu or "", DEVICE_ORDER_VAR: "PCI_BUS_ID", JOB_MARK_VAR: mark}
+    job_variables = {DEVICES_VAR: request.gpu or "", DEVICE_ORDER_VAR: "PCI_BUS_ID", JOB_MARK_VAR: mark}
     if request.gpu_leases is not None:
-        own[GPU_LEASES] = str(request.gpu_leases.absolute())
+        job_variables[GPU_LEASES] = str(request.gpu_leases.absolute())
     if request.is_background:
-        own[BACKGROUND_JOB] = "1"
-    return environment | dict.fromkeys(THREAD_VARS, str(threads)) | own
+        job_variables[BACKGROUND_JOB] = "1"
+    return environment | dict.fromkeys(THREAD_VARS, str(threads)) | job_variables

@@ -35,9 +35,9 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_atomic
 
-JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # before the path of the spec
+JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # the path of the spec is appended
 SLURM_COMMAND = (sys.executable, "-P", "-m", "managers.jobs.slurm_job")  # the same job on another machine
-SAMPLE_S_MAX = 30.0  # for one sample of all processes; /proc responds in milliseconds
+SAMPLE_S_MAX = 30.0  # timeout of one sample of all processes; /proc responds in milliseconds
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -47,16 +47,16 @@ log = logging.getLogger(__name__)
 class WatchdogAndLogSettings:
     """How jobs are watched and logged."""
 
-    # without a sign of work; compiling all kernels on a busy machine takes minutes: warm up first
+    # A job is stopped after this long without activity. Compiling all kernels on a busy machine takes minutes.
     hang_s: float = 300.0
-    stop_s: float = 15.0  # between SIGTERM and SIGKILL, when the launcher itself ends a job
-    sample_s: float = 2.0  # between two samples of memory and CPU time
-    log_bytes_max: int = 2 << 20  # of a job
-    logs_max: int = 500  # log files; the oldest are removed first
+    stop_s: float = 15.0  # delay between SIGTERM and SIGKILL when the launcher itself ends a job
+    sample_s: float = 2.0  # interval between samples of memory and CPU time
+    log_bytes_max: int = 2 << 20  # size limit of one job's log
+    logs_max: int = 500  # how many log files are kept; the oldest are removed first
 
 
 def job_command(settings: Settings) -> tuple[str, ...]:
-    """The command that runs a job here or through Slurm, without the path of the spec."""
+    """Return the command that runs a job here or through Slurm, without the path of the spec."""
     return (*SLURM_COMMAND, *settings.slurm.options) if settings.uses_slurm else JOB_COMMAND
 
 
@@ -74,9 +74,10 @@ class LocalLauncher:
         monotonic: Callable[[], float] = time.monotonic,
         get_hang_s: Callable[[], float] | None = None,
     ) -> None:
-        """`jobs_folder` holds one folder per job; `command` starts a job, with the path of its spec appended.
+        """Create a launcher, which `async with` starts.
 
-        `get_hang_s` replaces `settings.hang_s` with a limit that may change while jobs run.
+        `jobs_folder` holds one folder per job. `command` starts a job, with the path of its spec appended. `get_hang_s`
+        replaces `settings.hang_s` with a limit that may change while jobs run.
         """
         self._jobs_folder = jobs_folder
         self._log_folder = log_folder
@@ -107,7 +108,7 @@ class LocalLauncher:
         try:
             await asyncio.gather(*(child.stop(self._settings.stop_s) for child in self._children.values()))
         finally:
-            for child in self._children.values():  # those that cannot be ended, or all when this was cancelled
+            for child in self._children.values():  # jobs that did not stop, or all jobs after a cancellation
                 child.group.signal(signal.SIGKILL)
                 child.exited.cancel()
             if self._watching is not None:
@@ -115,19 +116,20 @@ class LocalLauncher:
             try:
                 await self._tasks.__aexit__(kind, error, trace)
             finally:
-                for child in self._children.values():  # whose tasks were cancelled before they began
+                for child in self._children.values():  # jobs whose monitors were cancelled before they began
                     child.publish_exit_if_missing()
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
     async def start(self, order: LaunchRequest) -> LocalJobProcess:
-        """Start a job; see `managers.state.ports.Launcher.start`."""
+        """Start a job. See `managers.state.ports.Launcher.start`."""
         if order.folder.parent != self._jobs_folder:
             raise InvariantError(f"job {order.name}: {order.folder} is not in {self._jobs_folder}")
         if order.name in self._starting or order.name in self._children:
             raise PreconditionError(f"job {order.name} is already running here: stop it first")
         if any(order.folder == child.request.folder for child in self._children.values()):
             raise PreconditionError(f"job {order.name}: another job is running in {order.folder}")
+
         self._starting.add(order.name)
         try:
             job_log = RotatingJobLog(self._log_folder / f"{order.name}.log", self._settings.log_bytes_max)
@@ -137,7 +139,10 @@ class LocalLauncher:
             self._starting.discard(order.name)
 
     async def sweep(self) -> list[LeftoverJob]:
-        """End leftover processes of this node's earlier sessions; PreconditionError when jobs of this session run."""
+        """End leftover processes of this node's earlier sessions.
+
+        Raises PreconditionError if jobs of this session run.
+        """
         if self._children or self._starting:
             raise PreconditionError(
                 "cannot clean up leftover processes while jobs are running: call sweep before starting the first job"
@@ -154,7 +159,7 @@ class LocalLauncher:
         return orphans.kill_orphaned_jobs(folders, self._settings.stop_s)
 
     async def _spawn_in_io_thread(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
-        """Start a process in the writer thread; it is killed again when the caller is cancelled meanwhile."""
+        """Start a process in the writer thread. It is killed again when the caller is cancelled meanwhile."""
         if not self._open:
             raise InvariantError("the launcher is not running")
         spawning = self._writer.submit(spawn)
@@ -166,9 +171,10 @@ class LocalLauncher:
             raise
 
     def _spawn(self, request: LaunchRequest, job_log: RotatingJobLog) -> ProcessGroup:
-        """Start a job's process; runs in the writer thread.
+        """Start a job's process.
 
-        The record is written first, so that the next session finds the process whenever this node is killed.
+        Runs in the writer thread. The record is written first, so that the next session finds the process whenever this
+        node is killed.
         """
         self._oom_detector.poll()
         mark = secrets.token_hex(16)
@@ -179,6 +185,7 @@ class LocalLauncher:
                 raise LaunchError(
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
+
         spec = request.folder / orphans.SPEC_FILE
         name = request.name
         fence = request.fence
@@ -187,6 +194,7 @@ class LocalLauncher:
         orphans.write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())
+
         try:
             group = ProcessGroup([*self._command, str(spec)], environment)
         except LaunchError:
@@ -201,8 +209,8 @@ class LocalLauncher:
             await self._run_in_io_thread(partial(job_log.write, content))
 
         child = LocalJobProcess(request, group, write, self._monotonic)
-        reaping = (child, self._oom_detector, asyncio.get_running_loop())
-        reaper = threading.Thread(target=_reap_child, args=reaping, name=f"reap-{request.name}", daemon=True)
+        reaper_args = (child, self._oom_detector, asyncio.get_running_loop())
+        reaper = threading.Thread(target=_reap_child, args=reaper_args, name=f"reap-{request.name}", daemon=True)
         try:
             reaper.start()
         except RuntimeError:
@@ -210,6 +218,7 @@ class LocalLauncher:
             self._writer.submit(group.wait)
             child.publish_exit_if_missing()
             raise LaunchError(f"job {request.name}: cannot start a thread; run fewer jobs here") from None
+
         if not self._open:  # the launcher was closed while this job was started
             group.signal(signal.SIGKILL)
             child.publish_exit_if_missing()
@@ -263,25 +272,27 @@ class LocalLauncher:
         elif usage.silent_s > hang_s:
             self._tasks.create_task(child.terminate(ExitCause.HANG, hang_message(hang_s), self._settings.stop_s))
 
-    async def _run_in_io_thread(self, do: Callable[[], T]) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self._writer, do)
+    async def _run_in_io_thread(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._writer, work)
 
 
 def _reap_child(child: LocalJobProcess, oom_detector: OomKillDetector, loop: asyncio.AbstractEventLoop) -> None:
-    """Wait for a job's process and pass its exit to the event loop; runs in a separate thread."""
-    done = child.group.wait()
-    done = replace(done, oom_killed=done.status == -signal.SIGKILL and oom_detector.has_recent_kill())
+    """Wait for a job's process and pass its exit to the event loop. Runs in a separate thread."""
+    process_exit = child.group.wait()
+    process_exit = replace(
+        process_exit, oom_killed=process_exit.status == -signal.SIGKILL and oom_detector.has_recent_kill()
+    )
 
     def publish_exit() -> None:
         if not child.exited.done():
-            child.exited.set_result(done)
+            child.exited.set_result(process_exit)
 
     with suppress(RuntimeError):  # the loop has ended
         loop.call_soon_threadsafe(publish_exit)
 
 
 def _kill_cancelled_spawn(spawning: "Future[ProcessGroup]") -> None:
-    """Kill a process whose start was cancelled, once it has started; runs in a separate thread."""
+    """Kill a process whose start was cancelled, once it has started. Runs in a separate thread."""
     if spawning.exception() is None:
         group = spawning.result()
         group.signal(signal.SIGKILL)

@@ -24,9 +24,9 @@ from ringrift_core.storage import read_bounded, write_atomic
 RECORD_FILE = "job.json"
 SPEC_FILE = "spec.json"
 RECORD_BYTES_MAX = 64 << 10
-START_S = 2.0  # by which a process's start time may differ when it is read again: it moves when the clock is set
+START_S = 2.0  # tolerance for a process's start time, which shifts when the clock is set
 END_S = 10.0  # how long processes may take to vanish after SIGKILL
-ROUNDS = 5  # of looking for processes that were started while others were ended
+ROUNDS = 5  # how often to look again, since a job may start processes while others are being ended
 
 log = logging.getLogger(__name__)
 
@@ -40,25 +40,25 @@ class JobPidRecord(BaseModel):
     name: str
     fence: int
     mark: str = Field(min_length=16)
-    spec: str  # its path, the last word of the command line
+    spec: str  # path of the job's spec, which is the last word of its command line
     boot_id: str  # empty where the system has none
     pid: int | None = Field(default=None, gt=1)  # None: written before the start
     started: float | None = None  # unix seconds, as the system counts them
 
 
 def write_pid_record(folder: Path, record: JobPidRecord) -> None:
-    """Write the record into the folder of a job; StorageError when that is not possible."""
+    """Write the record into the folder of a job. Raises StorageError if that is not possible."""
     write_atomic(folder / RECORD_FILE, record.model_dump_json().encode())
 
 
 def remove_pid_record(folder: Path) -> None:
-    """Remove the record, once no process of the job is left; one that cannot be removed does no harm."""
+    """Remove the record, once no process of the job is left. One that cannot be removed does no harm."""
     with suppress(OSError):
         (folder / RECORD_FILE).unlink(missing_ok=True)
 
 
 def add_pid_to_record(record: JobPidRecord, pid: int) -> JobPidRecord:
-    """The record with the id and start time of its process; unchanged when that has ended already."""
+    """Add a process's id and start time to a record. The record stays unchanged if the process has ended."""
     try:
         return record.model_copy(update={"pid": pid, "started": psutil.Process(pid).create_time()})
     except psutil.Error:
@@ -70,18 +70,21 @@ def kill_orphaned_jobs(folders: list[Path], grace_s: float) -> list[LeftoverJob]
 
     Returns the jobs that still had processes. The record of one whose processes cannot be ended stays.
     """
-    known = {folder: record for folder in folders if (record := _read_pid_record(folder)) is not None}
-    here = read_boot_id()
-    alive = {folder: it for folder, it in known.items() if here == it.boot_id or not (here and it.boot_id)}
-    found = _terminate_processes(list(alive.values()), grace_s)
-    left = _find_live_processes(list(alive.values())) if any(found.values()) else {}
+    records = {folder: record for folder in folders if (record := _read_pid_record(folder)) is not None}
+
+    # No process survives a reboot. If either boot id is unknown, look for the processes anyway.
+    boot_id = read_boot_id()
+    current_records = [record for record in records.values() if not boot_id or record.boot_id in {boot_id, ""}]
+    signalled_pids = _terminate_processes(current_records, grace_s)
+    survivors = _find_live_processes(current_records) if any(signalled_pids.values()) else {}
+
     leftovers = []
-    for folder, record in known.items():
-        pids = found.get(record.mark, set())
-        gone = not left.get(record.mark)
+    for folder, record in records.items():
+        pids = signalled_pids.get(record.mark, set())
+        has_ended = not survivors.get(record.mark)
         if pids:
-            leftovers.append(LeftoverJob(record.name, record.fence, tuple(sorted(pids)), gone))
-        if gone:
+            leftovers.append(LeftoverJob(record.name, record.fence, tuple(sorted(pids)), has_ended))
+        if has_ended:
             remove_pid_record(folder)
         else:
             log.error("job %s: processes %s cannot be stopped", record.name, sorted(pids))
@@ -106,9 +109,9 @@ def _read_pid_record(folder: Path) -> JobPidRecord | None:
 
 
 def _is_copied_folder(folder: Path, record: JobPidRecord) -> bool:
-    """Whether the folder is a copy of the one that the record was written for, which still exists and has the process.
+    """Return whether a job's folder is a copy, so that the recorded processes belong to the original.
 
-    A folder that was moved is no longer where the record says, so the processes are those of the moved folder.
+    A folder that was moved is not a copy: the recorded path no longer exists, so the processes are its own.
     """
     try:
         return not Path(record.spec).parent.samefile(folder)
@@ -117,36 +120,36 @@ def _is_copied_folder(folder: Path, record: JobPidRecord) -> bool:
 
 
 def _terminate_processes(records: list[JobPidRecord], grace_s: float) -> dict[str, set[int]]:
-    """Stop the processes of these records; returns the ids of all that were found, by mark."""
-    found: dict[str, set[int]] = {record.mark: set() for record in records}
+    """Stop the processes of these records, and return the ids of all that were found, by mark."""
+    pids_by_mark: dict[str, set[int]] = {record.mark: set() for record in records}
     numbers = [signal.SIGTERM] + [signal.SIGKILL] * (ROUNDS - 1)
     for number in numbers if records else []:
         processes = _find_live_processes(records)
         if not processes:
             break
         for mark, marked in processes.items():
-            found[mark] |= {process.pid for process in marked}
+            pids_by_mark[mark] |= {process.pid for process in marked}
         targets = [process for marked in processes.values() for process in marked]
         _signal_groups(targets, number)
         wait_for_exit(targets, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
-    return found
+    return pids_by_mark
 
 
 def _find_live_processes(records: list[JobPidRecord]) -> dict[str, list[psutil.Process]]:
     marks = {record.mark for record in records}
-    found: dict[str, list[psutil.Process]] = {}
+    processes_by_mark: dict[str, list[psutil.Process]] = {}
     for process, mark in iter_env_marked_processes():
         if mark in marks:
-            found.setdefault(mark, []).append(process)
+            processes_by_mark.setdefault(mark, []).append(process)
     for record in records:
         recorded = _find_recorded_process(record)
-        if recorded is not None and recorded not in found.get(record.mark, []):
-            found.setdefault(record.mark, []).append(recorded)
-    return found
+        if recorded is not None and recorded not in processes_by_mark.get(record.mark, []):
+            processes_by_mark.setdefault(record.mark, []).append(recorded)
+    return processes_by_mark
 
 
 def _find_recorded_process(record: JobPidRecord) -> psutil.Process | None:
-    """The process with the recorded id, if it is still the same one."""
+    """Return the process with the recorded id, if it is still the same one."""
     if record.pid is None or record.started is None or record.pid == os.getpid():
         return None
     with suppress(psutil.Error, OSError):
@@ -158,13 +161,13 @@ def _find_recorded_process(record: JobPidRecord) -> psutil.Process | None:
 
 
 def is_recorded_process(record: JobPidRecord, started: float, command_line: list[str]) -> bool:
-    """Whether a process with the recorded id is the recorded one, by its start time and command line."""
+    """Return whether a process with the recorded id is the recorded one, by its start time and command line."""
     same_time = record.started is not None and abs(started - record.started) <= START_S
     return same_time and record.spec in command_line
 
 
 def _signal_groups(processes: list[psutil.Process], number: int) -> None:
-    """Signal the process groups of these; a job leads its own groups, so no other process is in them."""
+    """Signal the groups of these processes. A job leads its own groups, so no unrelated process is in them."""
     for process in processes:
         with suppress(psutil.Error, OSError):
             group = os.getpgid(process.pid)

@@ -24,19 +24,19 @@ from managers.state.ports import LaunchError, LaunchMemoryError
 from ringrift_core.system.resources import oom_kill_count
 
 JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
-POLL_S = 0.1  # between checks of a process, where the system cannot wait for it without reaping it
-END_POLL_S = 0.02  # between checks of processes that are being ended
-ROUND_S = 1.0  # for the processes of one round to end
-ROUNDS = 5  # of looking for processes that were started while others were ended
+POLL_S = 0.1  # polling interval on systems that cannot wait for a process without reaping it
+END_POLL_S = 0.02  # polling interval for processes that are being ended
+ROUND_S = 1.0  # how long the processes of one round may take to end
+ROUNDS = 5  # how often to look again, since a job may start processes while others are being ended
 OOM_RECENT_S = 10.0  # a process with much memory takes seconds to end
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessExit:
-    """How a process ended: exit code or minus the signal, and the CPU time with that of the children it waited for."""
+    """How a process has ended."""
 
-    status: int
-    cpu_s: float
+    status: int  # the exit code, or minus the signal
+    cpu_s: float  # includes the children that it waited for
     oom_killed: bool = False  # the kernel has ended it for lack of memory
 
 
@@ -52,9 +52,10 @@ class ProcessGroup:
     """A child process that leads a process group. Call `wait` exactly once, in a separate thread."""
 
     def __init__(self, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-        """Start the process, with pipes for its output; LaunchError when that is not possible.
+        """Start the process, with pipes for its output.
 
-        The calling thread must outlive the process: the kernel may signal a child when the thread that started it ends.
+        Raises LaunchError if that is not possible. The calling thread must outlive the process: the kernel may signal a
+        child when the thread that started it ends.
         """
         self._mark = environment[JOB_MARK_VAR]
         self._lock = threading.Lock()
@@ -77,10 +78,11 @@ class ProcessGroup:
             raise LaunchError(reason) from error
         assert self._popen.stdout is not None and self._popen.stderr is not None  # noqa: PT018
         self.pid = self._popen.pid
-        self.stdout, self.stderr = self._popen.stdout, self._popen.stderr
+        self.stdout = self._popen.stdout
+        self.stderr = self._popen.stderr
 
     def signal(self, number: int) -> None:
-        """Send a signal to the whole group; nothing happens when it has ended. Never blocks."""
+        """Send a signal to the whole group. Nothing happens when it has ended. Never blocks."""
         with self._lock:
             if not self._reaped:
                 with suppress(ProcessLookupError, PermissionError):  # macOS refuses where only zombies are left
@@ -96,11 +98,11 @@ class ProcessGroup:
             os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
             kill_env_marked_processes({self._mark})
             self.signal(signal.SIGKILL)
-        while (done := self._reap()) is None:
+        while (process_exit := self._reap()) is None:
             time.sleep(POLL_S)
         if not waits_without_reaping:
             kill_env_marked_processes({self._mark})
-        return done
+        return process_exit
 
     def _reap(self) -> ProcessExit | None:
         with self._lock:
@@ -120,19 +122,19 @@ class ProcessGroup:
 def kill_env_marked_processes(marks: set[str]) -> None:
     """SIGKILL every process with one of these marks, such as the ranks of torchrun, which lead their own groups."""
     for _ in range(ROUNDS):
-        found = [process for process, mark in iter_env_marked_processes() if mark in marks]
-        for process in found:
+        processes = [process for process, mark in iter_env_marked_processes() if mark in marks]
+        for process in processes:
             with suppress(psutil.Error):
                 process.kill()
-        if not found:
+        if not processes:
             return
-        wait_for_exit(found, ROUND_S)
+        wait_for_exit(processes, ROUND_S)
 
 
 def wait_for_exit(processes: Sequence[psutil.Process], timeout_s: float) -> None:
-    """Wait up to `timeout_s` until none of these is alive. A zombie is not: its parent may never reap it."""
-    until = time.monotonic() + timeout_s
-    while any(_is_alive(process) for process in processes) and time.monotonic() < until:
+    """Wait up to `timeout_s` for processes to end. Zombies count as ended, since they may never be reaped."""
+    deadline = time.monotonic() + timeout_s
+    while any(_is_alive(process) for process in processes) and time.monotonic() < deadline:
         time.sleep(END_POLL_S)
 
 
@@ -148,7 +150,7 @@ def _is_alive(process: psutil.Process) -> bool:
 
 
 def iter_env_marked_processes() -> Iterator[tuple[psutil.Process, str]]:
-    """Every other living process with a mark, and its mark."""
+    """Yield each live process that has a job's mark, together with the mark. This process is left out."""
     for pid in psutil.pids():
         with suppress(psutil.Error, OSError):
             process = psutil.Process(pid)
@@ -158,7 +160,7 @@ def iter_env_marked_processes() -> Iterator[tuple[psutil.Process, str]]:
 
 
 def sample_job_usage(leaders: Sequence[int]) -> dict[int, ProcessUsage]:
-    """Memory and CPU time of the jobs with these first processes, by id.
+    """Measure the memory and CPU time of jobs, which are identified by the pids of their group leaders.
 
     Reads no memory of the processes (command lines, environments), because a stuck process can block that.
     """
@@ -170,20 +172,21 @@ def sample_job_usage(leaders: Sequence[int]) -> dict[int, ProcessUsage]:
 
 
 def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
-    """The processes of a job among rows of (process, parent, group): the group and all descendants of it."""
+    """Return the pids of a job's process group and all its descendants. `rows` has (pid, parent, group) tuples."""
     children: dict[int, list[int]] = {}
-    found = {leader}
+    job_pids = {leader}
     for pid, parent, group in rows:
         children.setdefault(parent, []).append(pid)
         if group == leader:
-            found.add(pid)
-    todo = list(found)
+            job_pids.add(pid)
+
+    todo = list(job_pids)
     while todo:
         for child in children.get(todo.pop(), ()):
-            if child not in found:
-                found.add(child)
+            if child not in job_pids:
+                job_pids.add(child)
                 todo.append(child)
-    return found
+    return job_pids
 
 
 def _sum_usage(pids: Iterable[int]) -> ProcessUsage:
@@ -217,6 +220,6 @@ class OomKillDetector:
         self._known = count
 
     def has_recent_kill(self) -> bool:
-        """Whether the kernel has ended a process for lack of memory within OOM_RECENT_S."""
+        """Return whether the kernel has ended a process for lack of memory within OOM_RECENT_S."""
         self.poll()
         return self._monotonic() - self._rose_at < OOM_RECENT_S

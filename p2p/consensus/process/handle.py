@@ -15,9 +15,9 @@ from ringrift_core.errors import StorageError
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets
 READ_BYTES = 1 << 18
-UNREAD_BYTES_MAX = 64 << 20  # by the raft process
+UNREAD_BYTES_MAX = 64 << 20  # nothing more is sent while the raft process has this much left to read
 FD_MARKER = b"\0"  # accompanies a connection, since a file descriptor cannot be sent without data
-END_S = 5.0  # for a clean end, and again after SIGKILL
+END_S = 5.0  # how long to wait for a clean exit, and again after SIGKILL
 
 
 class RaftChildProcess:
@@ -37,7 +37,7 @@ class RaftChildProcess:
 
     @classmethod
     async def start(cls) -> Self:
-        """Start a raft process; StorageError when the machine cannot."""
+        """Start a raft process. Raises StorageError if the machine cannot."""
         starting = asyncio.ensure_future(cls._start())
         try:
             return await run_shielded(starting)
@@ -48,19 +48,20 @@ class RaftChildProcess:
 
     @classmethod
     async def _start(cls) -> Self:
-        mine, theirs = socket.socketpair()
-        dialled, passed = socket.socketpair()
+        parent_end, child_end = socket.socketpair()
+        dialled, dialled_child_end = socket.socketpair()
         dialled.setblocking(False)  # noqa: FBT003 - a method of the library
         try:
-            popen = await asyncio.to_thread(_spawn_raft_process, theirs.fileno(), passed.fileno())
+            popen = await asyncio.to_thread(_spawn_raft_process, child_end.fileno(), dialled_child_end.fileno())
         except OSError as error:
-            mine.close()
+            parent_end.close()
             dialled.close()
             raise StorageError(f"cannot start the raft process: {error.strerror}; free some memory") from error
         finally:
-            theirs.close()
-            passed.close()
-        return cls(popen, *await asyncio.open_unix_connection(sock=mine), dialled)
+            child_end.close()
+            dialled_child_end.close()
+        reader, writer = await asyncio.open_unix_connection(sock=parent_end)
+        return cls(popen, reader, writer, dialled)
 
     @property
     def pid(self) -> int:
@@ -68,7 +69,7 @@ class RaftChildProcess:
         return self._popen.pid
 
     def send(self, message: ToRaft) -> bool:
-        """Send a message without waiting; False when the process has ended or does not read."""
+        """Send a message without waiting. Returns False when the process has ended or does not read."""
         transport = self._writer.transport
         if transport.is_closing() or transport.get_write_buffer_size() > UNREAD_BYTES_MAX:
             return False
@@ -76,7 +77,7 @@ class RaftChildProcess:
         return True
 
     def hand_over_socket(self, connection: socket.socket) -> None:
-        """Pass on a connection that another voter has opened; it is closed here, and lost if the process is busy."""
+        """Pass on a connection that another voter has opened. It is closed here, and lost if the process is busy."""
         with connection, suppress(OSError):  # the process has ended, or has not taken earlier ones
             socket.send_fds(self._dialled, [FD_MARKER], [connection.fileno()])
 
@@ -87,7 +88,7 @@ class RaftChildProcess:
             await self._writer.drain()
 
     async def read_messages(self) -> AsyncGenerator[ToControl, None]:
-        """Yield its messages until it ends; InvalidPipeMessageError for an invalid one."""
+        """Yield its messages until it ends. Raises InvalidPipeMessageError for an invalid one."""
         frames = PipeDecoder(TO_CONTROL)
         with suppress(ConnectionError):
             while content := await self._reader.read(READ_BYTES):
@@ -102,20 +103,18 @@ class RaftChildProcess:
         self.send(StopRaft())
         self._writer.close()
         self._dialled.close()
-        for last in (False, True):
-            try:
+        try:
+            await asyncio.to_thread(self._popen.wait, END_S)
+        except subprocess.TimeoutExpired:
+            self._popen.kill()
+            with suppress(subprocess.TimeoutExpired):
                 await asyncio.to_thread(self._popen.wait, END_S)
-            except subprocess.TimeoutExpired:
-                if not last:
-                    self._popen.kill()
-            else:
-                return
 
 
-def _spawn_raft_process(*numbers: int) -> ChildProcess:
+def _spawn_raft_process(*descriptors: int) -> ChildProcess:
     return start_child(
-        [*COMMAND, *map(str, numbers)],
-        pass_fds=numbers,
+        [*COMMAND, *map(str, descriptors)],
+        pass_fds=descriptors,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         start_new_session=True,

@@ -37,15 +37,17 @@ from p2p.consensus.raft.pysyncobj_patch import patch_pysyncobj
 from p2p.consensus.raft.timeouts import LAN, WAN, choose_lan_or_wan
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 
-TICK_S = 0.05  # at least, between ticks when nothing arrives
-ALIVE_S = 0.5  # between two `RaftProcessHeartbeat`, to which the control process replies
-MISSED_BEATS_MAX = 10  # in a row; then another voter should lead (docs/design/consensus.md)
-ADAPT_S = 2.0  # between two measurements of the round trips
+TICK_S = 0.05  # shortest interval between ticks when nothing arrives
+ALIVE_S = 0.5  # interval between `RaftProcessHeartbeat` messages, to which the control process replies
+MISSED_BEATS_MAX = 10  # after this many missing replies in a row, another voter should lead (docs/design/consensus.md)
+ADAPT_S = 2.0  # interval between measurements of the round trips
 READ_BYTES = 1 << 18
-# By the control process. Beyond this it gets no updates; once it has read everything, the state is sent again.
+# A control process with more than this left to read gets no updates. Once it catches up, the state is sent again.
 UNREAD_BYTES_MAX = 64 << 20
 UNREAD_BYTES_FEW = 1 << 20  # beyond this, log lines and `RaftProcessHeartbeat` messages are dropped
-DRAIN_S = 2.0  # for the control process to read the last messages
+DRAIN_S = 2.0  # time for the control process to read the last messages
+LOG_CHARS_MAX = 4000
+REASON_CHARS_MAX = 1000
 
 logger = logging.getLogger(__name__)
 
@@ -63,7 +65,10 @@ class ControlPipe:
         return self._writer.transport.get_write_buffer_size()
 
     async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft, None]:
-        """Yield messages until the control process closes its end; InvalidPipeMessageError for an invalid one."""
+        """Yield messages until the control process closes its end.
+
+        Raises InvalidPipeMessageError for an invalid one.
+        """
         frames = pipe_messages.PipeDecoder(pipe_messages.TO_RAFT)
         while content := await self._reader.read(READ_BYTES):
             for message in frames.feed(content):
@@ -92,7 +97,7 @@ class PipeLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """Forward a record, unless too much is unread."""
         if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
-            self._pipe.send(pipe_messages.ForwardedLogLine(record.levelno, self.format(record)[:4000]))
+            self._pipe.send(pipe_messages.ForwardedLogLine(record.levelno, self.format(record)[:LOG_CHARS_MAX]))
 
 
 class VoterRunner:
@@ -141,8 +146,8 @@ class VoterRunner:
             case pipe_messages.VoterChangeRequest():
                 self._pipe.send(pipe_messages.VoterChangeResponse(message.number, self._change_voters(message)))
             case pipe_messages.RequestedSnapshotChunk(version):
-                if (whole := self._assembler.feed(message)) is not None:
-                    self._raft.provide_snapshot(version, whole)
+                if (snapshot := self._assembler.feed(message)) is not None:
+                    self._raft.provide_snapshot(version, snapshot)
             case pipe_messages.SnapshotUnavailable(version):
                 self._raft.provide_snapshot(version, None)
             case pipe_messages.SetRaftPeers(peers):
@@ -165,7 +170,7 @@ class VoterRunner:
             self._pipe.send(ProposalFailed(propose.number, str(error), maybe=False))
 
     def _change_voters(self, change: pipe_messages.VoterChangeRequest) -> str:
-        """Request a change of the group; return why it was refused, "" when it was accepted."""
+        """Request a change of the group, and return why it was refused, "" when it was accepted."""
         try:
             if change.action is pipe_messages.VoterChangeAction.TRANSFER:
                 self._raft.transfer_leadership(change.node)
@@ -182,7 +187,10 @@ class VoterRunner:
     # ---- time ----
 
     async def tick_loop(self) -> None:
-        """Run a tick whenever something has arrived or is due, until cancelled; StorageError when the disk fails."""
+        """Run a tick whenever something has arrived or is due, until cancelled.
+
+        Raises StorageError if the disk fails.
+        """
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(max(TICK_S, self._raft.next_tick_in_s)):
@@ -204,17 +212,20 @@ class VoterRunner:
         """Switch between the LAN and WAN timeouts as round trips to the other voters call for, until cancelled."""
         while True:
             round_trip_s = self.links.longest_round_trip_s()
-            if (timing := choose_lan_or_wan(self._timing, round_trip_s)) is not self._timing:
-                name, self.links.timing = ("wan", WAN_LINKS) if timing is WAN else ("lan", LAN_LINKS)
+            timing = choose_lan_or_wan(self._timing, round_trip_s)
+            if timing is not self._timing:
+                name = "wan" if timing is WAN else "lan"
+                self.links.timing = WAN_LINKS if timing is WAN else LAN_LINKS
                 self._timing = timing
                 self._raft.set_timeouts(timing)
                 logger.info("round trips to voters take up to %.0f ms: using %s timeouts", 1e3 * round_trip_s, name)
             await asyncio.sleep(ADAPT_S)
 
     def count_missed_heartbeat(self) -> None:
-        """Count a heartbeat without a reply from the control process; after too many another voter should lead.
+        """Count a heartbeat without a reply from the control process.
 
-        Heartbeats are counted, not seconds: while the whole machine is stalled, no reply is due.
+        After too many another voter should lead. Heartbeats are counted, not seconds: while the whole machine is
+        stalled, no reply is due.
         """
         self._missed_beats += 1
         if self._missed_beats > MISSED_BEATS_MAX and self._raft.may_lead:
@@ -254,24 +265,25 @@ class VoterRunner:
             self._pipe.send(effect)
 
     def _resend_state_to_control(self) -> None:
-        """Send the whole state again once the control process reads again; it skips what it has already applied."""
+        """Send the whole state again once the control process reads again. It skips what it has already applied."""
         self._behind = False
         logger.warning("the control process had stopped reading; resending the full state")
         for effect in self._drop_outdated_peers(self._raft.tick_with_full_replay()):
             if isinstance(effect, SendToPeer):
                 self.links.send(effect.peer, effect.frame)
             else:
-                self._status = effect if isinstance(effect, VoterStatus) else self._status
+                if isinstance(effect, VoterStatus):
+                    self._status = effect
                 self._forward_to_control(effect)
         if self._status is not None:
             self._forward_to_control(self._status)
 
 
 async def run_raft_process(control: socket.socket, dialled: socket.socket) -> int:
-    """Run the raft process on its ends of two socketpairs (see __main__.py); return the exit code."""
+    """Run the raft process on its ends of two socketpairs (see __main__.py), and return the exit code."""
     pipe = ControlPipe(*await asyncio.open_unix_connection(sock=control))
     logging.basicConfig(level=logging.INFO, handlers=[PipeLogHandler(pipe)], format="%(name)s: %(message)s")
-    failed: pipe_messages.RaftProcessFailed | None = None
+    failure: pipe_messages.RaftProcessFailed | None = None
     try:
         async with aclosing(pipe.read_messages()) as messages:
             await _run_voter(pipe, messages, dialled)
@@ -279,15 +291,17 @@ async def run_raft_process(control: socket.socket, dialled: socket.socket) -> in
         pass  # the control process has ended
     except* RingriftError as group:
         error = first_leaf_exception(group)
-        failed = pipe_messages.RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
+        failure = pipe_messages.RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
     except* Exception as group:
         logger.exception("the raft process is exiting")
         cause = first_leaf_exception(group)
-        failed = pipe_messages.RaftProcessFailed(f"{type(cause).__name__}: {cause}"[:1000], passing=False)
-    if failed is not None:
-        pipe.send(failed)
+        reason = f"{type(cause).__name__}: {cause}"[:REASON_CHARS_MAX]
+        failure = pipe_messages.RaftProcessFailed(reason, passing=False)
+
+    if failure is not None:
+        pipe.send(failure)
     await pipe.close()
-    return 0 if failed is None else 1
+    return 0 if failure is None else 1
 
 
 def first_leaf_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
@@ -301,35 +315,38 @@ def first_leaf_exception(group: BaseExceptionGroup[BaseException]) -> BaseExcept
 async def _run_voter(
     pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft, None], dialled: socket.socket
 ) -> None:
-    """Run from the first message to the last; a RingriftError says why it could not continue."""
+    """Run the voter until the control process stops it. Raises RingriftError if it cannot continue."""
     startup = await _receive_start_config(messages)
     if startup is None:
         return
     config, base = startup
+
     patch_pysyncobj(time.monotonic, secrets.SystemRandom())
-    me = LocalIdentity(config.cluster_id, config.node, _load_node_key(config))
+    identity = LocalIdentity(config.cluster_id, config.node, _load_node_key(config))
     store = RaftStore(DiskFolder(Path(config.store)))
     store.open()
     try:
         if base is not None and store.has_no_snapshot:
-            store.bootstrap_group(base[0], base[1], config.voters)
+            base_version, base_snapshot = base
+            store.bootstrap_group(base_version, base_snapshot, config.voters)
         timing, link_timing = (WAN, WAN_LINKS) if config.profile == "wan" else (LAN, LAN_LINKS)
         raft = RaftNode(config.node, config.voters, store, timing)
         runner = VoterRunner(raft, pipe)
+
         async with (
-            VoterConnections(me, runner, secrets.token_bytes, link_timing) as runner.links,
+            VoterConnections(identity, runner, secrets.token_bytes, link_timing) as runner.links,
             asyncio.TaskGroup() as tasks,
         ):
             runner.links.enforce_min_schema(raft.required_schema)
             asyncio.get_running_loop().add_reader(dialled, _receive_passed_socket, dialled, runner.links)
-            work = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.pipe_heartbeat_loop())]
+            loops = [tasks.create_task(runner.tick_loop()), tasks.create_task(runner.pipe_heartbeat_loop())]
             if timing is LAN:
-                work.append(tasks.create_task(runner.adapt_timeouts_loop()))
+                loops.append(tasks.create_task(runner.adapt_timeouts_loop()))
             async for message in messages:
                 if isinstance(message, pipe_messages.StopRaft):
                     break
                 runner.handle_control_message(message)
-            for task in work:
+            for task in loops:
                 task.cancel()
     finally:
         store.close()
@@ -338,7 +355,7 @@ async def _run_voter(
 async def _receive_start_config(
     messages: AsyncGenerator[pipe_messages.ToRaft, None],
 ) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
-    """Return the configuration and, for a new group, its base snapshot; None if the control process ended first."""
+    """Return the configuration and, for a new group, its base snapshot, or None if the control process ended first."""
     config = await anext(messages, None)
     if config is None:
         return None
@@ -350,8 +367,8 @@ async def _receive_start_config(
     async for part in messages:
         if not isinstance(part, pipe_messages.InitialSnapshotChunk):
             raise pipe_messages.InvalidPipeMessageError(f"{type(part).__name__} instead of a base")
-        if (whole := assembler.feed(part)) is not None:
-            return config, (part.version, whole)
+        if (snapshot := assembler.feed(part)) is not None:
+            return config, (part.version, snapshot)
     return None
 
 
@@ -364,8 +381,8 @@ def _load_node_key(config: pipe_messages.StartRaft) -> NodeKey:
 
 def _receive_passed_socket(dialled: socket.socket, links: VoterConnections) -> None:
     """Take a connection that the control process has accepted on the node's port."""
-    content, numbers, _, _ = socket.recv_fds(dialled, 1, 1)
+    content, descriptors, _, _ = socket.recv_fds(dialled, 1, 1)
     if not content:  # the control process has ended
         asyncio.get_running_loop().remove_reader(dialled)
-    for number in numbers:
-        links.accept(socket.socket(fileno=number))
+    for descriptor in descriptors:
+        links.accept(socket.socket(fileno=descriptor))

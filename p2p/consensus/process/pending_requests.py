@@ -21,10 +21,11 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, Storag
 R = TypeVar("R")
 TAG_PREFIX_BYTES = 8  # the random part of a tag
 COUNT_BYTES = TAG_BYTES - TAG_PREFIX_BYTES
-WAITING_MAX = 4096  # proposals
+WAITING_MAX = 4096  # limit on pending proposals
 WAITING_BYTES_MAX = 64 << 20
-RETRY_MIN_S, RETRY_MAX_S = 0.02, 0.5  # before a proposal that reached no log is tried again; doubles
-CHANGE_S = 5.0  # for a response to a change of the group
+RETRY_MIN_S = 0.02  # first delay before retrying a proposal that reached no log; it doubles each time
+RETRY_MAX_S = 0.5
+CHANGE_S = 5.0  # how long to wait for the response to a change of the group
 MAYBE = "the change may or may not have been saved"
 
 
@@ -45,7 +46,11 @@ class PendingRequests(Generic[R]):
     def __init__(
         self, send: Callable[[pipe_messages.ToRaft], bool], problem: Callable[[], str], tag_prefix: bytes
     ) -> None:
-        """`send` sends a message, False when it cannot; `problem` returns why nothing can be written, "" if unknown."""
+        """Create an empty table of requests.
+
+        `send` sends a message, and returns False if it cannot. `problem` returns why nothing can be written, or "" if
+        no reason is known.
+        """
         assert len(tag_prefix) == TAG_PREFIX_BYTES
         self._send = send
         self._get_problem = problem
@@ -58,7 +63,10 @@ class PendingRequests(Generic[R]):
         self._retry = asyncio.Event()  # set, and replaced, when another attempt may succeed
 
     async def propose(self, payload: bytes, timeout_s: float) -> R:
-        """Propose a payload, again while it is in no log; return its result. Errors as in managers/state/ports.py."""
+        """Propose a payload and return its result, retrying as long as it has reached no log.
+
+        managers/state/ports.py lists the errors.
+        """
         if len(payload) > RECORD_BYTES_MAX:
             raise InvalidArgumentError(
                 f"a command of {len(payload)} bytes is too large; the maximum is {RECORD_BYTES_MAX}"
@@ -67,6 +75,7 @@ class PendingRequests(Generic[R]):
             raise BusyError(
                 f"{len(self._waiting)} commands are waiting for the voters, so no more are accepted; try again later"
             )
+
         tag = self._tag_prefix + self._next_number().to_bytes(COUNT_BYTES, "big")
         proposal = _PendingProposal[R](tag + payload, asyncio.get_running_loop().create_future())
         self._waiting[tag] = proposal
@@ -82,11 +91,15 @@ class PendingRequests(Generic[R]):
             self._waiting_bytes -= len(payload)
 
     async def change_voters(self, action: pipe_messages.VoterChangeAction, node: str | None) -> None:
-        """Request a change of the group; PreconditionError when it is refused, StorageError without a response."""
+        """Request a change of the group.
+
+        Raises PreconditionError if it is refused, and StorageError without a response.
+        """
         number = self._next_number()
         if not self._send(pipe_messages.VoterChangeRequest(number, action, node)):
             raise StorageError(self._get_problem() or "the raft process is not accepting requests")
-        future = self._group_changes[number] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._group_changes[number] = future
         try:
             async with asyncio.timeout(CHANGE_S):
                 reason = await future

@@ -19,7 +19,7 @@ from ringrift_core.errors import RingriftError
 
 LENGTH = struct.Struct(">I")
 FRAME_BYTES_MAX = 8 << 20
-PART_BYTES = 1 << 20  # of a snapshot, per frame
+PART_BYTES = 1 << 20  # how much of a snapshot one frame carries
 PAYLOADS_BYTES_MAX = 4 << 20  # applied payloads in one frame, unless there is only one
 TEXT_CHARS_MAX = 10_000
 INT_MAX = (1 << 63) - 1
@@ -205,7 +205,7 @@ class PipeDecoder(Generic[M]):
         self._buffer = bytearray()
 
     def feed(self, content: bytes) -> Iterator[M]:
-        """Yield the messages that are complete now; InvalidPipeMessageError at the first invalid one."""
+        """Yield the messages that are complete now. Raises InvalidPipeMessageError at the first invalid one."""
         self._buffer += content
         while len(self._buffer) >= LENGTH.size:
             (size,) = LENGTH.unpack_from(self._buffer)
@@ -230,7 +230,10 @@ class SnapshotAssembler:
         self._size = 0
 
     def feed(self, part: SnapshotChunk) -> bytes | None:
-        """Return the snapshot once it is complete; InvalidPipeMessageError if too large or mixed with another."""
+        """Return the snapshot once it is complete.
+
+        Raises InvalidPipeMessageError if too large or mixed with another.
+        """
         if not self._parts:
             self._version = part.version
         self._size += len(part.part)
@@ -241,10 +244,10 @@ class SnapshotAssembler:
         self._parts.append(part.part)
         if not part.last:
             return None
-        whole = b"".join(self._parts)
+        snapshot = b"".join(self._parts)
         self._parts = []
         self._size = 0
-        return whole
+        return snapshot
 
 
 def encode_message(message: Message) -> bytes:
@@ -258,14 +261,14 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(content: bytes, table: Sequence[type[M]]) -> M:
-    """Decode the content of a frame; InvalidPipeMessageError unless it is a message of that direction."""
+    """Decode the content of a frame. Raises InvalidPipeMessageError unless it is a message of that direction."""
     try:
-        found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
-        if not isinstance(found, tuple) or type(found[0]) is not int:
+        record: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
+        if not isinstance(record, tuple) or type(record[0]) is not int:
             raise InvalidPipeMessageError(
                 "received an invalid record on the pipe between the control and raft processes"
             )
-        return _decode_dataclass(table[_expect_uint(found[0])], found[1:])
+        return _decode_dataclass(table[_expect_uint(record[0])], record[1:])
     except (ValueError, TypeError, IndexError, RecursionError, msgpack.UnpackException) as error:
         raise InvalidPipeMessageError(
             f"received an invalid record on the pipe between the control and raft processes: {error}"[:200]
@@ -305,9 +308,9 @@ def _decode_dataclass(kind: type[M], values: tuple[object, ...]) -> M:
 
 
 def _decode_field(hint: object, value: object) -> object:
-    """Return the value as the type that the hint names; ValueError when it does not match."""
+    """Return the value as the type that the hint names. Raises ValueError if it does not match."""
     if get_origin(hint) is tuple and isinstance(value, tuple):
-        return tuple(_decode_field(get_args(hint)[0], it) for it in value)
+        return tuple(_decode_field(get_args(hint)[0], element) for element in value)
     if get_origin(hint) is types.UnionType:
         return None if value is None else _decode_field(get_args(hint)[0], value)
     if isinstance(hint, type) and hint in HINTS and isinstance(value, tuple):

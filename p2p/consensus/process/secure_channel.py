@@ -88,7 +88,7 @@ class FramesAndReply:
     """The result of received bytes."""
 
     frames: tuple[bytes, ...] = ()
-    reply: bytes = b""  # to send
+    reply: bytes = b""  # bytes to send back
 
 
 class FrameCipher:
@@ -105,7 +105,7 @@ class FrameCipher:
         return self._cipher.encrypt(self._next_nonce(), content, None)
 
     def decrypt(self, sealed: bytes) -> bytes:
-        """Decrypt the next part; ChannelError when it was changed or is not the next one."""
+        """Decrypt the next part. Raises ChannelError if it was changed or is not the next one."""
         try:
             return self._cipher.decrypt(self._next_nonce(), sealed, None)
         except InvalidTag:
@@ -128,9 +128,10 @@ class SecureChannel:
         dialled: str | None = None,
         oldest: int = 1,
     ) -> None:
-        """`dialled` is the node that this side has dialled; None when the other side dialled.
+        """Prepare one side of a handshake.
 
-        Peers must support at least the protocol version `oldest`.
+        `dialled` is the node that this side has dialled, or None if the other side dialled. Peers must support at least
+        the protocol version `oldest`.
         """
         self.peer: str | None = None  # the id of the other node, once it has proven its identity
         self.version = 0  # the agreed protocol version; valid once `peer` is set
@@ -139,10 +140,10 @@ class SecureChannel:
         self._dialled = dialled
         self._side = HandshakeSide.ACCEPTOR if dialled is None else HandshakeSide.DIALLER
         self._private = X25519PrivateKey.from_private_bytes(random_bytes(KEY_BYTES))
-        public = self._private.public_key().public_bytes_raw()
+        public_key = self._private.public_key().public_bytes_raw()
         versions = max(oldest, VERSIONS[0]), VERSIONS[1]
         nonce = random_bytes(NONCE_BYTES)
-        self._hello = HandshakeHello(self._side.value, *versions, me.cluster_id, me.node, public, nonce)
+        self._hello = HandshakeHello(self._side.value, *versions, me.cluster_id, me.node, public_key, nonce)
         self._claimed = ""  # the id that the other side claims, not proven yet
         self._transcript = b""
         self._out: FrameCipher | None = None
@@ -151,18 +152,18 @@ class SecureChannel:
         self._next_size: int | None = None  # encrypted size of the next part, once its length has arrived
 
     def start_handshake(self) -> bytes:
-        """Return the bytes to send first; none where the other side begins."""
+        """Return the bytes to send first, or an empty result where the other side begins."""
         return _prefix_length(encode_hello(self._hello)) if self._side is HandshakeSide.DIALLER else b""
 
     def encrypt_frame(self, frame: bytes) -> bytes:
-        """Encrypt a frame for the other side; only allowed once `peer` is set."""
+        """Encrypt a frame for the other side. Only allowed once `peer` is set."""
         assert self.peer is not None
         if len(frame) > FRAME_BYTES_MAX:
             raise ChannelError(f"a frame of {len(frame)} bytes is too large; the maximum is {FRAME_BYTES_MAX}")
         return self._encrypt_part(frame)
 
     def receive(self, content: bytes) -> FramesAndReply:
-        """Process received bytes; a ChannelError ends the connection, and no frame that came with them is delivered."""
+        """Process received bytes. A ChannelError ends the connection, and no frame that came with them is delivered."""
         self._buffer += content
         frames: list[bytes] = []
         reply = b""
@@ -208,46 +209,56 @@ class SecureChannel:
         self._next_size = None
         return part
 
-    def _accept_hello(self, theirs: HandshakeHello, content: bytes) -> bytes:
-        """Check the other side's hello and derive the keys; return the bytes to send."""
-        self._check_hello(theirs)
-        mine = encode_hello(self._hello)
-        first, second = (mine, content) if self._side is HandshakeSide.DIALLER else (content, mine)
+    def _accept_hello(self, peer_hello: HandshakeHello, content: bytes) -> bytes:
+        """Check the other side's hello and derive the keys, and return the bytes to send."""
+        self._check_hello(peer_hello)
+        own_content = encode_hello(self._hello)
+        first, second = (own_content, content) if self._side is HandshakeSide.DIALLER else (content, own_content)
         self._transcript = hashlib.sha256(_prefix_length(first) + _prefix_length(second)).digest()
+
         try:
-            shared = self._private.exchange(X25519PublicKey.from_public_bytes(theirs.ephemeral))
+            shared_secret = self._private.exchange(X25519PublicKey.from_public_bytes(peer_hello.ephemeral))
         except ValueError:
-            raise ChannelError(f"{theirs.node}: handshake failed because its key is unusable") from None
-        keys = HKDF(SHA256(), 2 * KEY_BYTES, self._transcript, KEYS_DOMAIN).derive(shared)
+            raise ChannelError(f"{peer_hello.node}: handshake failed because its key is unusable") from None
+        keys = HKDF(SHA256(), 2 * KEY_BYTES, self._transcript, KEYS_DOMAIN).derive(shared_secret)
         ciphers = FrameCipher(keys[:KEY_BYTES]), FrameCipher(keys[KEY_BYTES:])  # the dialler's, then the acceptor's
         self._out, self._in = ciphers if self._side is HandshakeSide.DIALLER else ciphers[::-1]
-        self._claimed = theirs.node
-        self.version = min(self._hello.newest, theirs.newest)
-        return b"" if self._side is HandshakeSide.DIALLER else _prefix_length(mine) + self._build_identity_proof()
+        self._claimed = peer_hello.node
+        self.version = min(self._hello.newest, peer_hello.newest)
+        return (
+            b"" if self._side is HandshakeSide.DIALLER else _prefix_length(own_content) + self._build_identity_proof()
+        )
 
-    def _check_hello(self, theirs: HandshakeHello) -> None:
-        mine = self._hello
-        name = ascii(theirs.node)
-        if theirs.side == mine.side or theirs.node == mine.node or theirs.ephemeral == mine.ephemeral:
+    def _check_hello(self, peer_hello: HandshakeHello) -> None:
+        own_hello = self._hello
+        name = ascii(peer_hello.node)
+        if (
+            peer_hello.side == own_hello.side
+            or peer_hello.node == own_hello.node
+            or peer_hello.ephemeral == own_hello.ephemeral
+        ):
             raise ChannelError(f"{name}: echoed this node's handshake, or has the same name as this node")
-        if theirs.cluster_id != mine.cluster_id:
-            raise ChannelError(f"{name} belongs to the cluster {theirs.cluster_id!a}, this node to {mine.cluster_id}")
-        if self._dialled not in {None, theirs.node}:
+        if peer_hello.cluster_id != own_hello.cluster_id:
+            clusters = f"{peer_hello.cluster_id!a}, this node to {own_hello.cluster_id}"
+            raise ChannelError(f"{name} belongs to the cluster {clusters}")
+        if self._dialled not in {None, peer_hello.node}:
             raise ChannelError(f"expected {self._dialled} at this address, but {name} responded")
-        if max(theirs.oldest, mine.oldest) > min(theirs.newest, mine.newest):
-            spoken = f"{theirs.oldest} to {theirs.newest}, this node {mine.oldest} to {mine.newest}"
-            raise ChannelError(f"{name} supports protocol versions {spoken}; update both to the same release")
-        if self._keys(theirs.node) is None:
+        if max(peer_hello.oldest, own_hello.oldest) > min(peer_hello.newest, own_hello.newest):
+            versions = f"{peer_hello.oldest} to {peer_hello.newest}, this node {own_hello.oldest} to {own_hello.newest}"
+            raise ChannelError(f"{name} supports protocol versions {versions}; update both to the same release")
+        if self._keys(peer_hello.node) is None:
             raise ChannelError(f"{name} is not a known voter")
 
     def _build_identity_proof(self) -> bytes:
         return self._encrypt_part(self._me.key.sign(_build_signed_bytes(self._side, self._transcript)))
 
     def _verify_identity_proof(self, part: bytes) -> bytes:
-        """Verify the proof of the other side; return the dialler's own proof, to be sent."""
-        other = HandshakeSide.DIALLER if self._side is HandshakeSide.ACCEPTOR else HandshakeSide.ACCEPTOR
-        public = self._keys(self._claimed)
-        if public is None or not verify_signature(public, _build_signed_bytes(other, self._transcript), part):
+        """Verify the proof of the other side, and return the dialler's own proof, to be sent."""
+        peer_side = HandshakeSide.DIALLER if self._side is HandshakeSide.ACCEPTOR else HandshakeSide.ACCEPTOR
+        public_key = self._keys(self._claimed)
+        if public_key is None or not verify_signature(
+            public_key, _build_signed_bytes(peer_side, self._transcript), part
+        ):
             raise ChannelError(f"{self._claimed}: its key does not match its member record")
         self.peer = self._claimed
         return self._build_identity_proof() if self._side is HandshakeSide.DIALLER else b""
@@ -265,19 +276,19 @@ def encode_hello(hello: HandshakeHello) -> bytes:
 
 
 def decode_hello(content: bytes) -> HandshakeHello:
-    """Decode a hello; ChannelError when it is invalid or `encode_hello` would write it differently."""
+    """Decode a hello. Raises ChannelError if it is invalid or `encode_hello` would write it differently."""
     try:
-        found: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
+        record: object = msgpack.unpackb(content, use_list=False, max_ext_len=0)
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
-        found = None
-    match found:
+        record = None
+    match record:
         case (str(domain), str(side), int(oldest), int(newest), str(cluster_id), str(node), bytes(key), bytes(nonce)):
             hello = HandshakeHello(side, oldest, newest, cluster_id, node, key, nonce)
-            named = all(0 < len(it) <= NAME_CHARS_MAX for it in (cluster_id, node))
-            sized = len(key) == KEY_BYTES and len(nonce) == NONCE_BYTES
-            numbered = type(oldest) is type(newest) is int and 1 <= oldest <= newest
-            known = domain == HELLO_DOMAIN and side in set(HandshakeSide)
-            if known and named and sized and numbered and encode_hello(hello) == content:
+            has_names = all(0 < len(name) <= NAME_CHARS_MAX for name in (cluster_id, node))
+            has_sizes = len(key) == KEY_BYTES and len(nonce) == NONCE_BYTES
+            has_versions = type(oldest) is type(newest) is int and 1 <= oldest <= newest
+            is_our_protocol = domain == HELLO_DOMAIN and side in set(HandshakeSide)
+            if is_our_protocol and has_names and has_sizes and has_versions and encode_hello(hello) == content:
                 return hello
     raise ChannelError("did not start with a voter's handshake")
 

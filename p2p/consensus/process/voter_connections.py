@@ -20,10 +20,10 @@ from p2p.transport.tcp import read_round_trip_s
 from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections
-CHECK_S = 0.25  # between two checks for silent connections
+CHECK_S = 0.25  # interval between checks for silent connections
 # Unsent bytes for one peer: the largest snapshot, which is sent at once, and a leader's whole log, with a margin.
 WRITE_BYTES_MAX = 256 << 20
-STALL_S = 1.0  # between two checks: then it was this process that was stopped
+STALL_S = 1.0  # a longer gap between two checks means that this process itself was stalled
 LINES_BURST = 20.0  # log lines at once
 LINES_PER_S = 0.2
 TOO_OLD = "its release does not support the finalized state schema; upgrade it"
@@ -35,11 +35,11 @@ logger = logging.getLogger(__name__)
 class ConnectionTiming:
     """Timeouts and intervals in seconds."""
 
-    handshake_s: float = 3.0  # from the connection to the verified proof
+    handshake_s: float = 3.0  # time allowed from connecting to the verified proof
     idle_s: float = 5.0  # silence after which a connection is closed; errors then name the peer as missing
     keep_alive_s: float = 2.0  # time without sending after which an empty frame is sent
     keep_alive_old_s: float = 0.5  # the same for peers with version 1, which close a connection after 2 s
-    pause_min_s: float = 0.2  # between two attempts to dial; doubles, with jitter
+    pause_min_s: float = 0.2  # first delay between attempts to dial; doubles, with jitter
     pause_max_s: float = 2.0
     larger_waits_s: float = 0.3  # the larger node id waits before it dials, so that rarely both do
 
@@ -52,7 +52,7 @@ class ConnectionCallbacks(Protocol):
     """Callbacks for events of the connections."""
 
     def on_connected(self, peer: str, version: int) -> None:
-        """A connection to the peer is established, with this protocol version; an earlier one has ended before."""
+        """A connection to the peer is established, with this protocol version. An earlier one has ended before."""
 
     def on_disconnected(self, peer: str) -> None:
         """The connection to the peer has ended."""
@@ -93,7 +93,7 @@ class VoterConnection(asyncio.Protocol):
 
     @property
     def round_trip_s(self) -> float | None:
-        """The round-trip time of the connection; None if it is not known."""
+        """The round-trip time of the connection, or None if it is not known."""
         return None if self._transport is None else read_round_trip_s(self._transport)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -109,7 +109,7 @@ class VoterConnection(asyncio.Protocol):
         transport.write(self._channel.start_handshake())
 
     def data_received(self, data: bytes) -> None:
-        """Process received bytes; any error in them closes the connection."""
+        """Process received bytes. Any error in them closes the connection."""
         if self._transport is None or self._transport.is_closing():
             return
         self.received_s = self._links.now()
@@ -120,6 +120,7 @@ class VoterConnection(asyncio.Protocol):
             return
         if received.reply:
             self._transport.write(received.reply)
+
         if self.peer is not None and self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
@@ -139,7 +140,7 @@ class VoterConnection(asyncio.Protocol):
             self.closed.set_result(None)
 
     def send(self, frame: bytes) -> bool:
-        """Send a frame; False when the connection is closing or the peer does not read."""
+        """Send a frame. Returns False when the connection is closing or the peer does not read."""
         if self._transport is None or self._transport.is_closing():
             return False
         if self._transport.get_write_buffer_size() > WRITE_BYTES_MAX:
@@ -150,7 +151,7 @@ class VoterConnection(asyncio.Protocol):
         return True
 
     def abort(self, reason: str) -> None:
-        """Close the connection at once; a reason that is not empty is logged."""
+        """Close the connection at once. A reason that is not empty is logged."""
         if self._transport is not None and not self._transport.is_closing():
             if reason:
                 name = self.peer or self.dialled or self._address
@@ -182,7 +183,7 @@ class VoterConnections:
         self._accepting: set[asyncio.Task[None]] = set()
         self._lines = RateLimitBucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
         self._suppressed = 0
-        self._oldest_version = 1  # of the protocol, that peers may use
+        self._oldest_version = 1  # the oldest protocol version that peers may use
         self._round_trips: dict[str, float] = {}  # seconds, by peer
 
     @property
@@ -191,9 +192,11 @@ class VoterConnections:
         return tuple(sorted(self._live))
 
     def longest_round_trip_s(self) -> float:
-        """The longest round trip to a peer; a disconnected one counts with its last value. 0 if none is known."""
-        known = self._round_trips | {peer: time_s for peer, link in self._live.items() if (time_s := link.round_trip_s)}
-        self._round_trips = {peer: time_s for peer, time_s in known.items() if peer in self._peers}
+        """Return the longest round trip to a peer, or 0 if none is known. Disconnected peers keep their last value."""
+        for peer, link in self._live.items():
+            if round_trip_s := link.round_trip_s:
+                self._round_trips[peer] = round_trip_s
+        self._round_trips = {peer: time_s for peer, time_s in self._round_trips.items() if peer in self._peers}
         return max(self._round_trips.values(), default=0.0)
 
     async def __aenter__(self) -> Self:
@@ -218,15 +221,15 @@ class VoterConnections:
         task.add_done_callback(self._accepting.discard)
 
     def set_peers(self, peers: Iterable[RaftPeer]) -> None:
-        """Replace the known peers; close connections to removed peers and those under a key that has changed."""
-        before = self._peers
-        self._peers = {it.node: it for it in peers if it.node != self.node}
+        """Replace the known peers. Close connections to removed peers and those under a key that has changed."""
+        old_peers = self._peers
+        self._peers = {peer.node: peer for peer in peers if peer.node != self.node}
         for node, link in list(self._live.items()):
-            if self.get_public_key(node) != before[node].public_key:
+            if self.get_public_key(node) != old_peers[node].public_key:
                 link.abort("it is no longer a voter, or its key has changed")
-        for node in before.keys() - self._peers.keys():
+        for node in old_peers.keys() - self._peers.keys():
             self._dials.pop(node).cancel()
-        for node in self._peers.keys() - before.keys():
+        for node in self._peers.keys() - old_peers.keys():
             self._dials[node] = self._tasks.create_task(self._redial_loop(node), name=f"dial {node}")
 
     def enforce_min_schema(self, schema: int) -> None:
@@ -236,7 +239,7 @@ class VoterConnections:
             link.abort(TOO_OLD)
 
     def send(self, peer: str, frame: bytes) -> bool:
-        """Send a frame to a peer; False where it is not connected."""
+        """Send a frame to a peer. Returns False where it is not connected."""
         link = self._live.get(peer)
         return link is not None and link.send(frame)
 
@@ -252,19 +255,19 @@ class VoterConnections:
         return asyncio.get_running_loop().time()
 
     def get_public_key(self, node: str) -> bytes | None:
-        """Return the public key of a peer; None when it is unknown."""
+        """Return the public key of a peer, or None when it is unknown."""
         peer = self._peers.get(node)
         return None if peer is None else peer.public_key
 
     def create_channel(self, dialled: str | None) -> secure_channel.SecureChannel:
         """Create the secure channel of a new connection."""
-        me = self._me
-        oldest = self._oldest_version
-        return secure_channel.SecureChannel(me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=oldest)
+        return secure_channel.SecureChannel(
+            self._me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=self._oldest_version
+        )
 
     def admit_handshake(self, link: VoterConnection) -> bool:
-        """Register a link for its handshake; False when too many incoming ones are in progress."""
-        if link.dialled is None and sum(it.dialled is None for it in self._handshaking) >= HANDSHAKES_MAX:
+        """Register a link for its handshake. Returns False when too many incoming ones are in progress."""
+        if link.dialled is None and sum(other.dialled is None for other in self._handshaking) >= HANDSHAKES_MAX:
             self.warn_rate_limited(f"{HANDSHAKES_MAX} handshakes are already in progress; closed a new connection")
             return False
         self._handshaking.add(link)
@@ -278,13 +281,14 @@ class VoterConnections:
         if link.protocol_version < self._oldest_version:  # raised during the handshake
             link.abort(TOO_OLD)
             return
-        old = self._live.get(peer)
-        if old is not None:
+
+        old_link = self._live.get(peer)
+        if old_link is not None:
             # A peer that dials again has lost its old connection. If both dialled, both sides keep the smaller id's.
-            if link.dialler_id != old.dialler_id and link.dialler_id != min(self.node, peer):
+            if link.dialler_id != old_link.dialler_id and link.dialler_id != min(self.node, peer):
                 link.abort("")
                 return
-            old.abort("")
+            old_link.abort("")
         self._live[peer] = link
         link.live = True
         self._events.on_connected(peer, link.protocol_version)
@@ -295,7 +299,7 @@ class VoterConnections:
         self._events.on_frame(link.peer, frame)
 
     def remove(self, link: VoterConnection) -> None:
-        """Remove a closed link and report it as disconnected; may be called more than once."""
+        """Remove a closed link and report it as disconnected. May be called more than once."""
         self._handshaking.discard(link)
         if link.live:
             assert link.peer is not None
@@ -308,8 +312,8 @@ class VoterConnections:
         if not self._lines.try_acquire(self.now()):
             self._suppressed += 1
             return
-        more = f" ({self._suppressed} earlier warnings were not logged because there were too many)"
-        logger.warning("%s%s", text, more if self._suppressed else "")
+        suppression_note = f" ({self._suppressed} earlier warnings were not logged because there were too many)"
+        logger.warning("%s%s", text, suppression_note if self._suppressed else "")
         self._suppressed = 0
 
     # ---- tasks ----
@@ -320,14 +324,16 @@ class VoterConnections:
         while True:
             if self.node > node:
                 await asyncio.sleep(timing.larger_waits_s)
-            if (link := self._live.get(node) or await self._dial_peer(node)) is not None:
+            link = self._live.get(node) or await self._dial_peer(node)
+            if link is not None:
                 await asyncio.wait([link.closed])
                 pause_s = timing.pause_min_s
-            await asyncio.sleep(pause_s * (0.5 + self._random_bytes(1)[0] / 256))
+            jitter = 0.5 + self._random_bytes(1)[0] / 256  # from 0.5 to 1.5
+            await asyncio.sleep(pause_s * jitter)
             pause_s = backoff_s(pause_s, 1, timing.pause_max_s)
 
     async def _dial_peer(self, node: str) -> VoterConnection | None:
-        """Dial a peer once at each address; return the link if a handshake succeeded, even if it has closed since."""
+        """Dial a peer once at each address. Returns the link if a handshake succeeded, even if it has closed since."""
         for address in self._peers[node].addresses:
             host, _, port = address.rpartition(":")
             try:

@@ -21,7 +21,8 @@ PASS_S = 5.0
 CALL_S = AUDIT_S + 30
 RESULT_BYTES_MAX = 10_000
 NO_GAMES = SelfplayCount()
-DEADLINE_S = 1500.0  # without any audit that checks games; less than the schedule allows a single guest
+# Verification is stalled after this long without checking games; less than a single guest is allowed
+DEADLINE_S = 1500.0
 VERIFICATION = DutySpec(
     "verification",
     ConditionType.VERIFICATION_STALLED,
@@ -48,7 +49,10 @@ class AuditDispatcher:
     @property
     def conditions(self) -> Iterator[Condition]:
         """A condition if the audits of any guest are overdue."""
-        if not self._duty.is_unhealthy and (overdue := self._schedule.overdue_guests(self._scheduled_at)):
+        if self._duty.is_unhealthy:  # the duty has its own condition
+            return
+        overdue = self._schedule.overdue_guests(self._scheduled_at)
+        if overdue:
             guest = min(overdue)
             others = f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
             remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
@@ -76,7 +80,8 @@ class AuditDispatcher:
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
-            self._schedule.extend_deadlines(max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S))
+            stalled_s = max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S)
+            self._schedule.extend_deadlines(stalled_s)
             self.start_due_audits(tasks)
 
         async with asyncio.TaskGroup() as tasks:
@@ -89,6 +94,7 @@ class AuditDispatcher:
             result = await self._request_audit(audit)
         finally:
             fault = self._schedule.record_result(audit, result, self._node.clock())
+
         if result.compared.rows or result.invalid:
             self._verified_at = audit.started_at
             self._duty.record_success()

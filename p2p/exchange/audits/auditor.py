@@ -29,8 +29,8 @@ from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_
 from ringrift_core.storage import make_folder, write_atomic
 
 DOWNLOAD_S = 120.0
-AUDIT_S = RESPONSE_S  # for everything, however slow a search turns out to be
-SHARDS_MAX = 64  # of one audit
+AUDIT_S = RESPONSE_S  # timeout of a whole audit, however slow a search turns out to be
+SHARDS_MAX = 64  # most shards that one audit reads
 
 
 class Auditor:
@@ -46,8 +46,8 @@ class Auditor:
         """Check the games that a request names."""
         if self._lock.locked():
             return AuditResult(error=f"{self._node.name} is busy with another audit")
-        shared = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
-        gpus = sorted(shared, key=lambda gpu: gpu.memory_free_bytes or 0)
+        usable_gpus = (gpu for gpu in self._node.machine.gpus() if not (gpu.trouble or gpu.exclusive))
+        gpus = sorted(usable_gpus, key=lambda gpu: gpu.memory_free_bytes or 0)
         reader = ShardReaderProcess(cuda_visible_devices(gpus[-1:]))  # ends with the audit, freeing GPU memory
         async with self._lock:
             try:
@@ -61,27 +61,31 @@ class Auditor:
                 await reader.close()
 
     async def _audit_shard_sample(self, request: AuditRequest, reader: ShardReaderProcess) -> AuditResult:
-        listed = await self._shards.fetch_shard_listing(request.guest, f"/cluster/shards?after={int(request.after)}")
-        refs = [ref for ref in listed if ref.own and ref.rows]
-        games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
+        listed_refs = await self._shards.fetch_shard_listing(
+            request.guest, f"/cluster/shards?after={int(request.after)}"
+        )
+        refs = [ref for ref in listed_refs if ref.own and ref.rows]
+        games_left = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
+
         compared = AuditCounts()
         error = ""
         deadline = monotonic() + request.time_limit_s
-        read_games = auditable = 0
+        read_games = 0
+        auditable = 0
         for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
-            if games <= 0 or monotonic() >= deadline or CheatingTest().find_violation(compared):
+            if games_left <= 0 or monotonic() >= deadline or CheatingTest().find_violation(compared):
                 break
             try:
-                result = await self._audit_shard(request.guest, ref, games, deadline, reader)
+                result = await self._audit_shard(request.guest, ref, games_left, deadline, reader)
             except (CallError, FetchError) as failure:
                 result = AuditResult(error=str(failure))
             if result.invalid:
                 return result
-            compared = compared + result.compared
+            compared += result.compared
             error = result.error or error
-            read_games = read_games + result.games
-            auditable = auditable + result.auditable
-            games -= ceil(result.compared.rows / LAST_SAMPLES)
+            read_games += result.games
+            auditable += result.auditable
+            games_left -= ceil(result.compared.rows / LAST_SAMPLES)
         return AuditResult(compared=compared, games=read_games, auditable=auditable, error=error)
 
     async def _audit_shard(
@@ -96,16 +100,20 @@ class Auditor:
             is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
             is_settled &= ref.at < self._node.state.now
             return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
+
         player = await self._files.fetch_shard_player_net(manifest)
         path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS_SUFFIX}"
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
-            left = deadline - monotonic()
-            query = ShardCheckRequest(shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left)
+            left_s = deadline - monotonic()
+            query = ShardCheckRequest(
+                shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s
+            )
             response = await reader.query(query)
         finally:
             await asyncio.to_thread(remove_shard, path)
+
         if response.is_false:
             return AuditResult(invalid=response.problem, shard=ref.sha256)
         is_skipped = response.auditable and not response.compared.rows
@@ -121,7 +129,10 @@ class Auditor:
 
 
 def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> list[FileRef]:
-    """Newest first for a confirmation, because a fault may be recent; else at random, weighted by samples."""
+    """Order shards for an audit: at random, weighted by their samples.
+
+    A confirmation instead takes the suspected shard and then the newest ones, because the fault may be recent.
+    """
     if request.is_confirmation:
         return sorted(refs, key=lambda ref: (ref.sha256 != request.shard, ref.newest_first_key))
     return sorted(refs, key=lambda ref: secrets.SystemRandom().expovariate(ref.rows))

@@ -12,6 +12,7 @@ import asyncio
 import logging
 from collections.abc import Mapping
 from threading import Lock
+from typing import NamedTuple
 
 from managers.local_node import LocalNode
 from managers.state.commands import SetWithdrawal
@@ -26,9 +27,17 @@ from p2p.exchange.manifests import GuestWithdrawal, Withdrawals
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError
 
-DRAIN_S = 600.0  # for the leader to drain a withdrawn guest; one that gets jobs after that was restored by a person
+DRAIN_S = 600.0  # time for the leader to drain a withdrawn guest; if it is not draining later, a person restored it
 
 logger = logging.getLogger(__name__)
+
+
+class _MergedWithdrawals(NamedTuple):
+    """The result of a merge, with the two tables from which it was made."""
+
+    replicated: object
+    local: object
+    merged: Withdrawals
 
 
 class GuestGameBlocklist:
@@ -39,18 +48,19 @@ class GuestGameBlocklist:
         self._lock = Lock()
         self._is_unread = False  # the file may have entries that are not known, so it must not be replaced
         self._local = self._load()  # replaced, never changed
-        self._cache: tuple[object, object, Withdrawals] = (None, None, {})  # `known`, after its two sources
+        self._cache = _MergedWithdrawals(replicated=None, local=None, merged={})
 
     @property
     def known(self) -> Mapping[str, GuestWithdrawal]:
         """The latest decision on each guest, oldest first."""
         state = self._node.state
         local = self._local
-        cached_replicated, cached_local, known = self._cache
-        if cached_replicated is not state.withdrawals or cached_local is not local:
-            known = merge_withdrawals(replicated_withdrawals(state), local)
-            self._cache = (state.withdrawals, local, known)
-        return known
+        cache = self._cache
+        if cache.replicated is not state.withdrawals or cache.local is not local:
+            merged = merge_withdrawals(replicated_withdrawals(state), local)
+            cache = _MergedWithdrawals(state.withdrawals, local, merged)
+            self._cache = cache
+        return cache.merged
 
     @property
     def is_replicated(self) -> bool:
@@ -58,19 +68,21 @@ class GuestGameBlocklist:
         return self._node.state.schema_version >= SetWithdrawal.SINCE
 
     def __contains__(self, guest: object) -> bool:
-        """Whether the games of a guest are withdrawn."""
-        return guest in self.known and bool(self.known[str(guest)].why)
+        """Return whether the games of a guest are withdrawn."""
+        return guest in self.known and self.known[str(guest)].is_withdrawn
 
     @property
     def withdrawal_times(self) -> dict[str, float]:
         """When each withdrawn guest was withdrawn."""
-        return {guest: it.at for guest, it in self.known.items() if it.why}
+        return {guest: decision.at for guest, decision in self.known.items() if decision.is_withdrawn}
 
     @property
     def withdrawn_member_reasons(self) -> dict[str, str]:
         """The withdrawn guests that are still members, and why."""
         members = self._node.state.members
-        return {guest: it.why for guest, it in self.known.items() if it.why and guest in members}
+        return {
+            guest: decision.why for guest, decision in self.known.items() if decision.is_withdrawn and guest in members
+        }
 
     async def withdraw(self, guest: str, reason: str) -> None:
         """Withdraw the games of a guest on all nodes."""
@@ -78,7 +90,7 @@ class GuestGameBlocklist:
         await self.publish()
 
     async def publish(self) -> None:
-        """Write the decisions that the state lacks; the next call retries those that fail."""
+        """Write the decisions that the state lacks. The next call retries those that fail."""
         node = self._node
         if not self.is_replicated or node.state.is_guest(node.name) or node.is_write_blocked():
             return
@@ -94,13 +106,13 @@ class GuestGameBlocklist:
                 return
 
     def set_withdrawal(self, guest: str, reason: str) -> None:
-        """Withdraw the games of a guest on this node; with an empty reason they are used again."""
-        known = self.known.get(guest)
-        at = self._node.clock() if known is None else max(self._node.clock(), known.at + 1)
+        """Withdraw the games of a guest on this node. With an empty reason they are used again."""
+        previous = self.known.get(guest)
+        at = self._node.clock() if previous is None else max(self._node.clock(), previous.at + 1)
         self._save({guest: GuestWithdrawal(at=at, why=reason)})
 
     def merge(self, reported: Mapping[str, GuestWithdrawal]) -> None:
-        """Merge the withdrawals that another node reports; that node must not be a guest."""
+        """Merge the withdrawals that another node reports. That node must not be a guest."""
         if not self.is_replicated:
             self._save(reported)
 
@@ -126,7 +138,10 @@ class GuestGameBlocklist:
         members = self._node.state.members
         for guest in self.withdrawn_member_reasons:
             if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
-                self.set_withdrawal(guest, "")
+                self._reinstate(guest)
+
+    def _reinstate(self, guest: str) -> None:
+        self.set_withdrawal(guest, reason="")
 
     def _load(self) -> Withdrawals:
         self._is_unread = False

@@ -21,11 +21,11 @@ from p2p.exchange.context import FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes
 
 OFFER_S = 60.0
-OFFERS_MAX = 16  # in one pass; then the newest come first again
-ATTEMPTS_MAX = 3  # for one shard at one guest
+OFFERS_MAX = 16  # most offers in one pass; the next pass starts with the newest shards again
+ATTEMPTS_MAX = 3  # how often one shard is offered to one guest
 RETRY_S = 10.0
-ARCHIVE_S = 10.0  # between two shards for the archive, of all guests together
-ARCHIVE_LOAD = 0.8  # of the archive's rate, so that its burst is left for the end
+ARCHIVE_S = 10.0  # shortest interval between shards sent to the archive, over all guests together
+ARCHIVE_LOAD = 0.8  # share of the archive's rate that is used, so that its burst is left for the final handover
 DEADLINE_S = 1800.0  # longer than a pass whose offers are all slow
 GUEST_REPLICATION = DutySpec(
     "guest_replication",
@@ -44,10 +44,11 @@ class GuestReplicator:
         self._counter = counter
         self._files = files
         self._node = files.node
-        self._copied_to: dict[str, str] = {}  # a guest, by digest
+        self._copied_to: dict[str, str] = {}  # the guest that has the copy, by the shard's digest
         self._failures: dict[tuple[str, str], int] = {}  # by digest and guest
         self._archived: set[str] = set()
-        self._archive_at = self._retry_at = -inf
+        self._archive_at = -inf
+        self._retry_at = -inf
         self._is_handing_over = False  # somebody waits for the copies
         self._is_archive_full = False
         self.wake = asyncio.Event()
@@ -62,7 +63,7 @@ class GuestReplicator:
         self.service = periodic_service("GUEST_REPLICATION", period_s, self.replicate, timeout_s=pass_s, wake=self.wake)
 
     async def flush_before_leaving(self) -> list[FileRef]:
-        """Have all shards copied and counted, because this node is about to leave; return those that still wait."""
+        """Have all shards copied and counted, because this node is about to leave. Returns those that still wait."""
         alive = self._files.live_nodes()
         refs = await self._own_shards_in_window()
         self._is_handing_over = True
@@ -73,6 +74,8 @@ class GuestReplicator:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
             waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
+
+        # Once all are copied, wait for those that the state has not counted yet.
         learner = self._node.state.learner
         no_games = SelfplayCount()
         return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, no_games).newest_at]
@@ -83,12 +86,14 @@ class GuestReplicator:
         self._is_handing_over = False
         if not self._files.policy.may_report_game_count(self._node.name):
             return
+
         alive = self._files.live_nodes()
         refs = await self._own_shards_in_window()
         digests = {ref.sha256 for ref in refs}
         self._archived &= digests
         self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
         self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
+
         peer = _find_replica_peer(alive)
         unarchived = [ref for ref in refs if ref.sha256 not in self._archived]
         if peer is not None and self._node.clock() >= self._retry_at:
@@ -97,6 +102,8 @@ class GuestReplicator:
             self._duty.record_success()
         else:
             self._duty.record_failure(f"{peer} has not copied the newest shard")
+
+        # The last guest to leave sends the leader as much as it takes. Otherwise the leader gets only a sample.
         if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
             await self._archive_on_leader(unarchived[:OFFERS_MAX], len(alive.audited))
         elif self._node.clock() >= self._archive_at:
@@ -105,9 +112,9 @@ class GuestReplicator:
     async def _own_shards_in_window(self) -> list[FileRef]:
         if not self._files.policy.may_report_game_count(self._node.name):
             return []
-        own = [ref for ref in await self._files.table.list_shards(at_once=True) if ref.own]
-        starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own}}
-        return [ref for ref in own if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
+        own_refs = [ref for ref in await self._files.table.list_shards(at_once=True) if ref.own]
+        starts = {game: replay_window_start(self._node.state, game) for game in {ref.game for ref in own_refs}}
+        return [ref for ref in own_refs if ref.at >= starts[ref.game] and is_auditable(ref, self._node.clock())]
 
     def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LiveNodes) -> list[FileRef]:
         staying = alive.audited - alive.draining
@@ -117,7 +124,8 @@ class GuestReplicator:
     async def _copy_to_peer(self, refs: Sequence[FileRef], peer: str) -> None:
         for ref in refs:
             if not await self._offer_shard(ref, peer):
-                failures = self._failures[ref.sha256, peer] = self._failures.get((ref.sha256, peer), 0) + 1
+                failures = self._failures.get((ref.sha256, peer), 0) + 1
+                self._failures[ref.sha256, peer] = failures
                 if failures == ATTEMPTS_MAX:
                     logger.warning("shard %s has no second copy: %s has not copied it", ref.stem, peer)
                 self._retry_at = self._node.clock() + RETRY_S

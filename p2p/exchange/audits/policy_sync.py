@@ -25,9 +25,9 @@ from p2p.transport.client.signed_calls import CallError, SignedClient
 
 PASS_S = 5.0
 CALL_S = 10.0
-POLLS_PER_S = 10.0  # at the leader, of all nodes together
-PROBES_MAX = 32  # of new members in one pass
-RETRY_S = 60.0  # after a probe without a response
+POLLS_PER_S = 10.0  # rate at which all nodes together poll the leader
+PROBES_MAX = 32  # most new members that one pass probes
+RETRY_S = 60.0  # delay before repeating a probe that got no response
 
 logger = logging.getLogger(__name__)
 
@@ -48,7 +48,7 @@ class AuditPolicySync:
         self._withdrawn = withdrawn
         self._leader_choice: NodeTrustOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
-        self._outdated_epoch: int | None = None  # of a leader that has no policy, and logs every request for one
+        self._outdated_epoch: int | None = None  # epoch of a leader without a policy, which would log every request
         self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
         self._outdated: set[tuple[str, int]] = set()
         self.service = periodic_service("AUDIT_POLICY", PASS_S, self.decide_or_poll_policy, timeout_s=12 * CALL_S)
@@ -71,7 +71,7 @@ class AuditPolicySync:
 
     @property
     def conditions(self) -> Iterator[Condition]:
-        """The nodes that keep guests from being audited; only the leader knows them."""
+        """A condition if a node of an earlier release prevents audits. Only the leader knows of such nodes."""
         if self._outdated:
             node, _ = min(self._outdated)
             remedy = f"upgrade or remove {node}, and any other node of an earlier release"
@@ -82,16 +82,19 @@ class AuditPolicySync:
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=node)
 
     def is_audited_guest(self, node: str) -> bool:
-        """Whether a node is an audited guest."""
+        """Return whether a node is an audited guest."""
         return is_guest_audited_later(self._node.state, node, self.audited_from)
 
     def is_audit_suspended(self, node: str) -> bool:
-        """Whether a guest would be audited by this node's settings, but is not: it may have counted games itself."""
+        """Return whether this node's settings call for auditing a guest, but the leader has decided otherwise.
+
+        Such a guest may have counted games itself.
+        """
         would_be_audited = is_guest_audited_later(self._node.state, node, self._trust_policy.trained_by)
         return would_be_audited and not self.is_audited_guest(node)
 
     def may_report_game_count(self, node: str) -> bool:
-        """Whether a guest may report its own count of games."""
+        """Return whether a guest may report its own count of games."""
         return self.is_audited_guest(node) and node not in self._withdrawn
 
     async def decide_or_poll_policy(self) -> None:
@@ -101,12 +104,13 @@ class AuditPolicySync:
             await self._find_outdated_members()
             self._leader_choice = NodeTrustOrigin.OWN if self._outdated else self._trust_policy.trained_by
             return
-        self._probe_at, self._outdated = {}, set()
+        self._probe_at = {}
+        self._outdated = set()
         if self._node.clock() - self._polled_at >= len(members) / POLLS_PER_S:
             await self.poll_leader()
 
     async def poll_leader(self) -> None:
-        """Adopt the leader's policy now; the last one stays if the leader does not respond."""
+        """Adopt the leader's policy now. The last one stays if the leader does not respond."""
         state = self._node.state
         if self._withdrawn.is_replicated and state.settings is not None:
             return
@@ -122,7 +126,8 @@ class AuditPolicySync:
             logger.info("cannot fetch the audit policy from %s: %s", leader.node, error)
             return
         if policy is None:
-            self._outdated_epoch, policy = leader.seq, AuditPolicy(audited_from=NodeTrustOrigin.OWN)
+            self._outdated_epoch = leader.seq
+            policy = AuditPolicy(audited_from=NodeTrustOrigin.OWN)
         self._leader_choice = policy.audited_from
         await asyncio.to_thread(self._withdrawn.merge, policy.withdrawn)
 
@@ -130,9 +135,13 @@ class AuditPolicySync:
         """Find out which of the nodes that may train run an earlier release, if a guest is among them."""
         absent = {self._node.name, *self._node.silent_nodes}
         now = self._node.clock()
-        present = (it for it in self._node.state.members.values() if it.node not in absent)
-        trainers = [it for it in present if not self._trust_policy.refusal_reason(it.origin, "training")]
-        sessions = [(it.node, it.session) for it in trainers] if any(it.is_guest for it in trainers) else []
+        present = (member for member in self._node.state.members.values() if member.node not in absent)
+        trainers = [member for member in present if not self._trust_policy.refusal_reason(member.origin, "training")]
+        sessions = (
+            [(trainer.node, trainer.session) for trainer in trainers]
+            if any(trainer.is_guest for trainer in trainers)
+            else []
+        )
         self._probe_at = {key: self._probe_at.get(key, now) for key in sessions}
         self._outdated.intersection_update(sessions)
         due = [key for key, at in self._probe_at.items() if at <= now]
@@ -147,7 +156,7 @@ class AuditPolicySync:
             self._probe_at[node, session] = self._node.clock() + RETRY_S
 
     async def _request_policy(self, node: str) -> AuditPolicy | None:
-        """The policy of another node; None if its release has none."""
+        """Return the policy of another node, or None if its release has none."""
         path = "/cluster/audit-policy"
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=CALL_S, bytes_max=BYTES_MAX)

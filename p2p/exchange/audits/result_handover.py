@@ -11,7 +11,7 @@ from p2p.exchange.context import FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes, holder_names
 from p2p.transport.client.signed_calls import CallError
 
-RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audited guest for its results
+RESULTS_S = 300.0  # how long after an audited guest's job the leader looks for its results
 RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")
 
 
@@ -25,17 +25,28 @@ class GuestResultHandover:
         self._node = files.node
 
     async def find_uncopied_results(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
-        """The matches and gauntlets of audited guests that this node lacks, if it leads."""
+        """Return the matches and gauntlets of audited guests that this node lacks, if it leads."""
         state = self._node.state
-        if current_leader(state) != alive.me or not (guests := alive.audited & _recent_gauntlet_nodes(state)):
+        if current_leader(state) != alive.me:
+            return []
+        guests = alive.audited & _recent_gauntlet_nodes(state)
+        if not guests:
             return []
         await self._files.peers.refresh(guests)
-        mine = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs}
-        listed = (it for kind in RESULTS for it in self._files.peers.holders_by_digest(kind, among=guests).values())
-        return [(found[0][1], holder_names(found)) for found in listed if found[0][1].sha256 not in mine]
+        local_digests = {ref.sha256 for ref in (await self._files.catalogue.current_snapshot()).refs}
+        uncopied = []
+        for kind in RESULTS:
+            for holdings in self._files.peers.holders_by_digest(kind, among=guests).values():
+                _, ref = holdings[0]
+                if ref.sha256 not in local_digests:
+                    uncopied.append((ref, holder_names(holdings)))
+        return uncopied
 
     async def list_unreplicated(self, guest: str) -> tuple[FileRef, ...] | None:
-        """As `DrainHandover.list_unreplicated`, usually in one request: a whole fleet may drain at once."""
+        """Return the files that an audited guest must still hand over, or None if it does not respond.
+
+        This usually takes one request, because a whole fleet may drain at once.
+        """
         if guest in self._files.withdrawn:
             return ()
         try:
@@ -45,21 +56,31 @@ class GuestResultHandover:
                 shards = await self._guest_shards.fetch_shard_listing(guest, "/cluster/handover", "POST")
         except CallError:
             return None
+
         state = self._node.state
         peers = self._files.peers
-        needed = ((it.game, net) for it in state.learners.values() for net in (it.current, it.champion) if net)
+        needed = (
+            (learner.game, net)
+            for learner in state.learners.values()
+            for net in (learner.current, learner.champion)
+            if net
+        )
         nets = {net for game, net in needed if node_that_trained_net(state, game, net) == guest}
         kinds = RESULTS if guest in _recent_gauntlet_nodes(state) else ()
-        if (leader := current_leader(state)) is None or not (nets or kinds):
+        leader = current_leader(state)
+        if leader is None or not (nets or kinds):
             return tuple(shards)
+
+        # The guest has made a needed net or a recent result, which the leader must have before the guest leaves.
         await peers.refresh([guest, leader])
-        mine = {ref.sha256: ref for ref in (await self._files.catalogue.current_snapshot()).refs}
-        theirs, leaders = (mine if it == self._node.name else peers.files_on_node(it) for it in (guest, leader))
-        wanted = (ref for ref in theirs.values() if ref.kind in kinds or ref.sha256 in nets)
-        return (*shards, *(ref for ref in wanted if ref.sha256 not in leaders))
+        local_files = {ref.sha256: ref for ref in (await self._files.catalogue.current_snapshot()).refs}
+        guest_files = local_files if guest == self._node.name else peers.files_on_node(guest)
+        leader_files = local_files if leader == self._node.name else peers.files_on_node(leader)
+        needed_refs = (ref for ref in guest_files.values() if ref.kind in kinds or ref.sha256 in nets)
+        return (*shards, *(ref for ref in needed_refs if ref.sha256 not in leader_files))
 
 
 def _recent_gauntlet_nodes(state: ClusterState) -> set[str]:
-    """The nodes that have finished a gauntlet, a canary or a rating within RESULTS_S."""
+    """Return the nodes that have finished a gauntlet, a canary or a rating within RESULTS_S."""
     recent = takewhile(lambda job: state.now - (job.ended_at or 0) < RESULTS_S, reversed(state.jobs.finished.values()))
     return {job.node for job in recent if job.kind in {"gauntlet", "canary", "rating"} and job.node is not None}

@@ -22,7 +22,7 @@ from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
-LISTED_MAX = 2000  # shards of one guest, the newest
+LISTED_MAX = 2000  # a guest lists at most this many of its newest shards
 LIST_BYTES_MAX = 1000 * LISTED_MAX
 LIST_S = 10.0
 LISTS_AT_ONCE = 32
@@ -30,7 +30,7 @@ ALL_LISTS_S = 60.0
 # An own node archives a sample of the games: for backups, for distillation, and for after the last rental.
 ARCHIVE_BYTES_S = 125_000
 ARCHIVE_BURST_BYTES = 64_000_000  # about two million samples, which the last machines hand over
-ARCHIVE_FILE_BYTES = 250_000  # that a shard counts at least, which limits the number of files
+ARCHIVE_FILE_BYTES = 250_000  # each shard is charged at least this much, which limits the number of files
 
 logger = logging.getLogger(__name__)
 
@@ -50,13 +50,16 @@ class GuestShardSource:
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
 
     async def list_local(self, game: str | None, after: int) -> list[FileRef]:
-        """Return what this node lists of the shards that were made at or after a time."""
+        """Return this node's shards made at or after a time: its own, and its copies from guests that are gone."""
         alive = self._files.live_nodes().nodes
         recent = (ref for ref in await self._files.table.list_shards() if ref.at >= after and game in {None, ref.game})
         return [ref for ref in recent if ref.own or (ref.guest is not None and ref.guest not in alive)]
 
     async def fetch_shard_listing(self, guest: str, path: str, method: str = "GET") -> list[FileRef]:
-        """Return the usable shards that a guest lists, with their producers in `guest`; CallError if it does not."""
+        """Return the usable shards that a guest lists, with each one's producer in `FileRef.guest`.
+
+        Raises CallError if the guest sends no valid list.
+        """
         content = await self._files.calls.request(guest, method, path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
         try:
             listing = ShardListing.model_validate_json(content)
@@ -93,7 +96,10 @@ class GuestShardSource:
         return holders
 
     async def fetch(self, ref: FileRef, holders: Sequence[str]) -> None:
-        """Fetch a shard whose `guest` names its producer; FetchError or StorageError if it is not here after that."""
+        """Fetch a shard whose `guest` names its producer.
+
+        Raises FetchError or StorageError if it is not here after that.
+        """
 
         async def validate(_path: Path, manifest: bytes) -> None:
             if problem := self.find_manifest_mismatch(ref, ShardManifest.parse(manifest)):
@@ -102,13 +108,13 @@ class GuestShardSource:
         await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, holders, ref, read=validate)
 
     def find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
-        """Why a shard matches either no job or not its listing; "" if it does."""
+        """Return why a shard does not match its listing or any job, or "" if it matches both."""
         if not matches_advertised_ref(ref, manifest):
             return "it does not match its node's file list"
         return self._files.requested_selfplay().mismatch_reason(ref.guest or "", manifest)
 
     async def accept_shard_offer(self, ref: FileRef, guest: str) -> bool:
-        """Copy a shard that an audited guest has written; return whether it is here."""
+        """Copy a shard that an audited guest has written, and return whether it is here."""
         now = self._node.clock()
         if guest in self._files.withdrawn or not is_auditable(ref, now):
             return False

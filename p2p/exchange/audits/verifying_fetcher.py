@@ -33,12 +33,12 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.reader_messages import ShardCheckRequest, ShardCheckResponse
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
-INVALID_BLOCK_S = 3600.0  # for which a guest is blocked after an invalid shard
-SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched
-AHEAD_S = 3600.0  # by which the clock of a guest may be ahead
-SEARCH_S = 5.0  # after which no further game of a shard gets an audit search
-SEARCH_BURST_S = 60.0  # of searches for a new guest, before its share of games shrinks to fit OWN_DUTY
-REJECTED_MAX = 100_000  # shards that are remembered
+INVALID_BLOCK_S = 3600.0  # how long a guest is blocked after an invalid shard
+SILENT_BLOCK_S = 60.0  # how long a guest is blocked after a shard that could not be fetched
+AHEAD_S = 3600.0  # how far a guest's clock may be ahead
+SEARCH_S = 5.0  # after this much time on one shard, no further game gets an audit search
+SEARCH_BURST_S = 60.0  # search time that a new guest gets before its share of audited games shrinks to fit OWN_DUTY
+REJECTED_MAX = 100_000  # how many rejected shards are remembered
 
 
 class VerifyingShardFetcher:
@@ -86,7 +86,7 @@ class VerifyingShardFetcher:
                 )
 
     def without_withdrawn(self, holders: Holders) -> Holders:
-        """Drop the shards of withdrawn guests, as far as this node knows them; reads the disk."""
+        """Drop the shards of withdrawn guests, as far as this node knows them. Reads the disk."""
         if not self._files.withdrawn.known:
             return holders
         producers = ((sha256, self._find_producing_guest(holdings)) for sha256, holdings in holders.items())
@@ -97,35 +97,40 @@ class VerifyingShardFetcher:
 
         In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
         """
+        # Remember how far each guest was counted when it first appeared here.
         learners = self._node.state.learners.values()
-        self._counted_until = counted = {
-            guest: self._counted_until[guest]
-            if guest in self._counted_until
-            else {it.game: it.data[guest].newest_at for it in learners if guest in it.data}
-            for guest in guests
-        }
-        if not counted:
+        counted_until = {}
+        for guest in guests:
+            if guest in self._counted_until:
+                counted_until[guest] = self._counted_until[guest]
+            else:
+                counted_until[guest] = {
+                    learner.game: learner.data[guest].newest_at for learner in learners if guest in learner.data
+                }
+        self._counted_until = counted_until
+        if not counted_until:
             return holders
 
         def has_counted(node: str, ref: FileRef) -> bool:
-            return node in counted and ref.at <= counted[node].get(ref.game, -1)
+            return node in counted_until and ref.at <= counted_until[node].get(ref.game, -1)
 
         return {sha256: held for sha256, held in holders.items() if not has_counted(*held[0])}  # guests come last
 
     def _find_producing_guest(self, holdings: Sequence[tuple[str, FileRef]]) -> str | None:
         node, ref = holdings[0]  # guests come last
-        own = node if ref.own and self._node.state.is_guest(node) else None
-        return ref.guest or own or self._files.table.guests.find_producer(ref.game, ref.stem)
+        listing_guest = node if ref.own and self._node.state.is_guest(node) else None
+        return ref.guest or listing_guest or self._files.table.guests.find_producer(ref.game, ref.stem)
 
     async def fetch(
         self, ref: FileRef, holders: Holders, guests: Collection[str], throttle: Throttle = no_throttle
     ) -> Path:
-        """Fetch a shard from its holders; FetchError or StorageError if it is not here after that."""
+        """Fetch a shard from its holders. Raises FetchError or StorageError if it is not here after that."""
         holdings = holders[ref.sha256]
         nodes = [node for node, _ in holdings]
         if not set(guests).issuperset(nodes):
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
-        guest, ref = next(((node, it) for node, it in holdings if it.own), holdings[0])
+
+        guest, ref = next(((node, held_ref) for node, held_ref in holdings if held_ref.own), holdings[0])
         try:
             await self._fetch_merge_parts(ref, holders, guests)
             read = partial(self._verify_and_count_games, guest, ref)
@@ -137,10 +142,13 @@ class VerifyingShardFetcher:
 
     async def _fetch_merge_parts(self, merged: FileRef, holders: Holders, guests: Collection[str]) -> None:
         """Fetch the parts of a merged shard that are not here, because it is compared with them."""
-        here = {path.stem for path in await asyncio.to_thread(self._local_merge_parts, merged)}
-        missing = {*merged.parts} - here
-        for ref in [it[0][1] for it in holders.values() if it[0][1].stem in missing] if missing else ():
-            if not ref.parts:
+        local_stems = {path.stem for path in await asyncio.to_thread(self._local_merge_parts, merged)}
+        missing = {*merged.parts} - local_stems
+        if not missing:
+            return
+        listed_refs = [holdings[0][1] for holdings in holders.values()]
+        for ref in listed_refs:
+            if ref.stem in missing and not ref.parts:
                 await self.fetch(ref, holders, guests)
 
     def _local_merge_parts(self, merged: FileRef) -> tuple[Path, ...]:
@@ -148,9 +156,9 @@ class VerifyingShardFetcher:
         return tuple(path for path in paths if path is not None)
 
     async def _verify_and_count_games(self, guest: str, ref: FileRef, path: Path, manifest: bytes) -> None:
-        """Read a shard that has come from a guest, and count its games; FetchError if it must not be kept.
+        """Read a shard that has come from a guest, and count its games.
 
-        `path` is that of its arrays, with the manifest beside them.
+        Raises FetchError if it must not be kept. `path` is that of its arrays, with the manifest beside them.
         """
         parsed = ShardManifest.parse(manifest)
         result = ShardCheckResponse(problem=self._find_manifest_mismatch(ref, parsed))
@@ -158,6 +166,7 @@ class VerifyingShardFetcher:
             result = await self._verify_merged_shard(guest, ref, path)
         elif not result.problem:
             result = await self._replay_and_audit(guest, parsed, path)
+
         if result.is_false:
             await self._withdraw_guest(guest, ref, result.problem)
         if result.problem:
@@ -166,17 +175,21 @@ class VerifyingShardFetcher:
                 f"shard {ref.stem} of {guest} was discarded, and its other shards are ignored for an hour: "
                 f"{result.problem}"
             )
-        made = SelfplayCount()  # the games of a merged shard have counted
+
+        shard_count = SelfplayCount()  # stays empty for a merged shard, whose parts were counted already
         if not ref.parts:
-            found = self._compared[guest] + result.compared
-            if fault := CheatingTest().find_violation(found):
+            audit_counts = self._compared[guest] + result.compared
+            if fault := CheatingTest().find_violation(audit_counts):
                 await self._withdraw_guest(guest, ref, fault)
-            self._compared[guest] = CheatingTest().reset_if_proved_honest(found)
+            self._compared[guest] = CheatingTest().reset_if_proved_honest(audit_counts)
             newest = min(ref.at, self._node.clock())
-            made = SelfplayCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest)
+            shard_count = SelfplayCount(
+                games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest
+            )
+
         self._rejections.pop(guest, None)
-        known = self._node.state.learner(ref.game).data.get(guest, SelfplayCount())
-        await asyncio.to_thread(self._files.table.guests.count_guest_shard, ref, guest, made, known)
+        state_count = self._node.state.learner(ref.game).data.get(guest, SelfplayCount())
+        await asyncio.to_thread(self._files.table.guests.count_guest_shard, ref, guest, shard_count, state_count)
 
     async def _withdraw_guest(self, guest: str, ref: FileRef, fault: str) -> NoReturn:
         self._compared.pop(guest, None)
@@ -187,13 +200,15 @@ class VerifyingShardFetcher:
         """Replay a shard, and audit some of its games: fewer as the guest's part of the budget runs out."""
         if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject_shard(guest, manifest.blob.sha256, problem)
+
         player = await self._files.fetch_shard_player_net(manifest)
-        self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
+        self._budgets = {name: bucket for name, bucket in self._budgets.items() if name in self._node.state.members}
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
         share = self._compared[guest].next_audit_share * budget.fill_fraction(self._node.clock())
-        query = ShardCheckRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
-                            limit_s=SEARCH_S)  # fmt: skip
+        query = ShardCheckRequest(
+            shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES, limit_s=SEARCH_S
+        )
         result = await self._reader.query(query)
         self._coverage[guest] = self._coverage[guest].with_games(result.games, result.auditable)
         budget.spend(result.searched_s, self._node.clock())
@@ -218,12 +233,12 @@ class VerifyingShardFetcher:
         raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")
 
     def _find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
-        """What is wrong with the manifest of a guest's shard; "" if nothing."""
+        """Return what is wrong with the manifest of a guest's shard, or "" if nothing."""
         if not matches_advertised_ref(ref, manifest):
             return "it does not match its node's file list"
         return "its date is in the future" if ref.at > self._node.clock() + AHEAD_S else ""
 
-    def _block_guest(self, guest: str, for_s: float) -> None:
+    def _block_guest(self, guest: str, duration_s: float) -> None:
         now = self._node.clock()
         self._blocked_until = {name: until for name, until in self._blocked_until.items() if until > now}
-        self._blocked_until[guest] = max(now + for_s, self._blocked_until.get(guest, 0.0))
+        self._blocked_until[guest] = max(now + duration_s, self._blocked_until.get(guest, 0.0))

@@ -16,7 +16,7 @@ FILE_ADAPTER = TypeAdapter[dict[str, GuestWithdrawal]](Withdrawals)
 
 
 def read_withdrawals(folder: NodeFolder) -> Withdrawals:
-    """The withdrawals in a node's file; StorageError if it is damaged or unreadable."""
+    """Return the withdrawals in a node's file. Raises StorageError if it is damaged or unreadable."""
     if not exists(folder.withdrawn):
         return {}
     try:
@@ -32,12 +32,12 @@ def write_withdrawals(folder: NodeFolder, withdrawals: Withdrawals) -> None:
 
 
 def replicated_withdrawals(state: ClusterState) -> Withdrawals:
-    """The withdrawals in the state, in the format of the file."""
+    """Return the withdrawals in the state, in the format of the file."""
     return {guest: GuestWithdrawal(at=record.at, why=record.reason) for guest, record in state.withdrawals.items()}
 
 
 def merge_withdrawals(*tables: Mapping[str, GuestWithdrawal]) -> Withdrawals:
-    """The latest decision on each guest, oldest first; the first table wins a tie."""
+    """Return the latest decision on each guest, oldest first. The first table wins a tie."""
     latest: Withdrawals = {}
     for table in tables:
         for guest, withdrawal in table.items():

@@ -23,9 +23,9 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 
 POLL_S = 5.0
-STEP_S = 900.0  # for one pass, its fetches included
-FETCHES_PER_PASS = 16  # then the newest manifests count
-FAILED_MAX = 10_000  # digests that are remembered
+STEP_S = 900.0  # timeout of one pass, including its fetches
+FETCHES_PER_PASS = 16  # a short pass lets the next one use newer manifests
+FAILED_MAX = 10_000  # how many failed files are remembered
 
 logger = logging.getLogger(__name__)
 
@@ -41,62 +41,66 @@ class DrainHandover:
         self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
 
     async def copy_at_risk_files(self) -> int:
-        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many arrived."""
+        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read. Returns how many arrived."""
         alive = self._files.live_nodes()
-        wanted = await self._find_at_risk_files(alive.without_audited_guests)
+        at_risk_files = await self._find_at_risk_files(alive.without_audited_guests)
         if alive.audited:
-            wanted += await self._guests.find_uncopied_results(alive)
-        wanted.sort(key=lambda it: it[0].sha256 in self._failed)
-        return sum([await self._try_fetch(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
+            at_risk_files += await self._guests.find_uncopied_results(alive)
+        at_risk_files.sort(key=lambda entry: entry[0].sha256 in self._failed)
+        return sum([await self._try_fetch(ref, holders) for ref, holders in at_risk_files[:FETCHES_PER_PASS]])
 
     async def _find_at_risk_files(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
         leaving = (alive.draining | alive.spot) - {alive.me}
         if not leaving or alive.me not in alive.non_draining:
             return []
         snapshot = await self._files.catalogue.current_snapshot()
-        mine = {ref.sha256 for ref in snapshot.refs} | unneeded_nets(self._node.state)
-        wanted = list[tuple[FileRef, list[str]]]()
-        for kind in (it for it in KINDS if it != "shard"):
+        skipped_digests = {ref.sha256 for ref in snapshot.refs} | unneeded_nets(self._node.state)
+        files = list[tuple[FileRef, list[str]]]()
+        for kind in (file_kind for file_kind in KINDS if file_kind != "shard"):
             holders = self._files.peers.holders_by_digest(kind, among=alive.polled_neighbours)
             at_risk = {
-                sha256: found
-                for sha256, found in holders.items()
-                if leaving.issuperset(holder_names(found)) and any(self._may_node_supply_file(*it) for it in found)
+                sha256: holdings
+                for sha256, holdings in holders.items()
+                if leaving.issuperset(holder_names(holdings))
+                and any(self._may_node_supply_file(*holding) for holding in holdings)
             }
-            missing = missing_assigned_shards(at_risk, mine, alive)
-            wanted += ((ref, holder_names(holders[ref.sha256])) for ref in missing)
-        return wanted
+            missing = missing_assigned_shards(at_risk, skipped_digests, alive)
+            files += ((ref, holder_names(holders[ref.sha256])) for ref in missing)
+        return files
 
     async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:
-        """The files of a node of which no other node has a lasting copy; None if their list is not known."""
+        """Return the files of a node of which no other node has a lasting copy, or None if their list is not known."""
         if self._files.policy.is_audited_guest(node):
             return await self._guests.list_unreplicated(node)
-        found: tuple[FileRef, ...] = ()
-        for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
+        sole_copies: tuple[FileRef, ...] = ()
+        for pause_s in (0.0, SCAN_S):  # look twice, because a manifest may be SCAN_S old and lack a new file
             await asyncio.sleep(pause_s)
             alive = self._files.live_nodes().without_audited_guests
             await self._files.peers.refresh(alive.nodes)
             if node != alive.me and node not in self._files.peers.installed_champions:
                 return None
-            mine = (await self._files.catalogue.current_snapshot()).refs
-            if found := tuple(self._find_sole_copies(node, mine, alive)):
+            local_refs = (await self._files.catalogue.current_snapshot()).refs
+            sole_copies = tuple(self._find_sole_copies(node, local_refs, alive))
+            if sole_copies:
                 break
-        return found
+        return sole_copies
 
-    def _find_sole_copies(self, node: str, mine: Collection[FileRef], alive: LiveNodes) -> Iterator[FileRef]:
+    def _find_sole_copies(self, node: str, local_refs: Collection[FileRef], alive: LiveNodes) -> Iterator[FileRef]:
         unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
         peers = self._files.peers
-        held = {sha256: dict(found) for kind in KINDS for sha256, found in peers.holders_by_digest(kind).items()}
-        for ref in mine:
-            held.setdefault(ref.sha256, {})[alive.me] = ref
-        others = alive.nodes - alive.draining - {node}
-        others = others - alive.guests or others
+        refs_by_holder = {
+            sha256: dict(holdings) for kind in KINDS for sha256, holdings in peers.holders_by_digest(kind).items()
+        }
+        for ref in local_refs:
+            refs_by_holder.setdefault(ref.sha256, {})[alive.me] = ref
+        lasting_nodes = alive.nodes - alive.draining - {node}
+        lasting_nodes = (lasting_nodes - alive.guests) or lasting_nodes  # guests count only if there is no other node
         return (
             refs[node]
-            for sha256, refs in held.items()
+            for sha256, refs in refs_by_holder.items()
             if node in refs
             and sha256 not in unneeded
-            and not others & refs.keys()
+            and not lasting_nodes & refs.keys()
             and self._may_node_supply_file(node, refs[node])
         )
 
@@ -112,7 +116,11 @@ class DrainHandover:
         return True
 
     def _may_node_supply_file(self, node: str, ref: FileRef) -> bool:
-        """Whether a node may hold a file: a guest only nets of the cluster, and results if it may play gauntlets."""
+        """Return whether a file may be copied from a node.
+
+        A guest may supply shards and the nets that the state knows. It may supply results only if it may play
+        gauntlets.
+        """
         if not self._node.state.is_guest(node) or ref.kind == "shard":
             return True
         if ref.kind == "net":

@@ -41,7 +41,7 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 
-DEADLINE_MIN_S = 600.0  # without a new chunk; a download may have to wait for its turn
+DEADLINE_MIN_S = 600.0  # time without a new chunk that counts as a stall; a download may have to wait for its turn
 DISTRIBUTION = DutySpec(
     "distribution",
     ConditionType.DISTRIBUTION_STALLED,
@@ -49,8 +49,8 @@ DISTRIBUTION = DutySpec(
     "Check this node's disk, and that a node with the net is reachable. See MODEL_SYNC in logs/coordination.log.",
 )
 PASS_S = 1.0
-STEP_S = 900.0  # for one pass, its fetches included
-TURN_S = 30.0  # after which a pass starts no further fetch, so that the next one sees what is missing by then
+STEP_S = 900.0  # timeout of one pass, including its fetches
+TURN_S = 30.0  # a pass starts no fetch after this long, so that the next pass sees what is missing by then
 LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 EPHEMERAL_PAUSE_PASSES = 3
@@ -77,7 +77,7 @@ class FetchFailureStreak:
 
     first_at: float
     last_at: float
-    share: float  # of the file that had arrived
+    share: float  # how much of the file had arrived
 
 
 class ModelReplicator:
@@ -91,7 +91,7 @@ class ModelReplicator:
         self._paused: dict[MissingFile, int] = {}
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
-        self._complete: ClusterState | None = None  # the state of which every file is here
+        self._complete: ClusterState | None = None  # the state for which no file was missing
         self._failures: dict[str, FetchFailureStreak] = {}  # by net
         self._served_at: dict[str, float] = {}  # when a net of each configuration was last requested
         self.wake_installer: Callable[[], None] = lambda: None
@@ -111,7 +111,7 @@ class ModelReplicator:
         return self._files.choose_sync_strategy(game, sha256) == "ephemeral"
 
     async def fetch_missing(self) -> int:
-        """Fetch what is missing; return how many files arrived."""
+        """Fetch what is missing, and return how many files arrived."""
         self.passes.start_pass()
         return self.passes.finish_pass(await self._run_pass())
 
@@ -119,68 +119,82 @@ class ModelReplicator:
         state = self._node.state
         if state is self._complete and self.passes.started % REST_PASSES:
             return 0
+
         others = self._files.live_peers()
         missing = await asyncio.to_thread(self._list_missing_files, state)
-        nets = {it.name for it in missing if it.kind == "net"}
+
+        # Forget the failures and pauses of files that are no longer missing.
+        nets = {missing_file.name for missing_file in missing if missing_file.kind == "net"}
         self._failures = {net: failures for net, failures in self._failures.items() if net in nets}
-        for net in () if others else nets:
-            self._record_failure(net)
+        if not others:  # no node could send them
+            for net in nets:
+                self._record_failure(net)
         self._complete = None if missing else state
         self._paused = {file: passes - 1 for file, passes in self._paused.items() if file in missing and passes > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
         self._here = frozenset(champion_digests(state).values()) - {file.name for file in missing}
-        fetched = 0
+
+        fetched_count = 0
         deadline = monotonic() + TURN_S
         for file in sorted(missing, key=self._fetch_priority):
             if others and file not in self._paused and monotonic() < deadline:
-                fetched += await self._try_fetch(file, others)
-        return fetched
+                fetched_count += await self._try_fetch(file, others)
+        return fetched_count
 
     def _fetch_priority(self, file: MissingFile) -> tuple[bool, bool, float]:
+        """Return a sort key: archival files last, results before nets, and the least recently served game first."""
         return file.is_archival, file.kind == "net", self._served_at.get(file.game, 0.0)
 
     @property
     def unfetchable_nets(self) -> frozenset[str]:
         """The nets that this node has tried to fetch for LOST_S in vain."""
-        return frozenset(net for net, failed in self._failures.items() if failed.last_at - failed.first_at >= LOST_S)
+        return frozenset(net for net, streak in self._failures.items() if streak.last_at - streak.first_at >= LOST_S)
 
     def _record_failure(self, sha256: str) -> None:
+        """Extend a net's streak of failed fetches, or start a new streak if more of the file has arrived."""
         now = monotonic()
-        before = self._failures.get(sha256)
+        old_streak = self._failures.get(sha256)
         file = self._files.fetcher.incoming.get(sha256)
         share = 0.0 if file is None else file.received_fraction
-        failed = FetchFailureStreak(now, now, share)
-        if before is not None and share <= before.share:
-            failed = replace(before, last_at=now)
-        self._failures = {**self._failures, sha256: failed}  # a new dict, because deciders read it in a thread
+        streak = FetchFailureStreak(now, now, share)
+        if old_streak is not None and share <= old_streak.share:
+            streak = replace(old_streak, last_at=now)
+        self._failures = {**self._failures, sha256: streak}  # a new dict, because deciders read it in a thread
 
     def planned_fetches(self) -> Iterator[PlannedDownload]:
-        """Yield the files that the next passes will fetch; works on the disk."""
+        """Yield the files that the next passes will fetch. Reads the disk."""
         for file in self._list_missing_files(self._node.state):
             nodes = self._files.peers.holders_of_digest_prefix(file.name) or ((file.maker,) if file.maker else ())
             yield PlannedDownload(kind=file.kind, game=file.game, name=file.name, nodes=nodes)
 
     def download_progress(self, sha256: str) -> PendingNetDownload:
-        """How much of a champion's net is here, and why the latest attempt to fetch it failed."""
+        """Return how much of a champion's net is here, and why the latest attempt to fetch it failed."""
         file = self._files.fetcher.incoming.get(sha256)
-        share = 1.0 if sha256 in self._here else 0.0 if file is None else file.received_fraction
+        if sha256 in self._here:
+            share = 1.0
+        elif file is None:
+            share = 0.0
+        else:
+            share = file.received_fraction
         problem = next((problem for file, problem in self._problems.items() if file.name == sha256), "")
         return PendingNetDownload(share=share, problem=problem)
 
     def _list_missing_files(self, state: ClusterState) -> list[MissingFile]:
-        wanted = files_all_nodes_need(state)
+        needed_files = files_all_nodes_need(state)
         if current_leader(state) == self._node.name:
-            wanted = chain(wanted, files_leader_needs(state, self._node.folder))
+            needed_files = chain(needed_files, files_leader_needs(state, self._node.folder))
         elif not should_install_champions(state, self._node.name):
             return []
         elif is_large_cluster(state) and self._node.name not in state.voters:  # it cannot be the next leader
-            wanted = (file for file in wanted if file.kind == "net")
-        files = {file.name: file for file in wanted}
+            needed_files = (file for file in needed_files if file.kind == "net")
+
+        files = {file.name: file for file in needed_files}
         if self._node.name in state.acting_voters:
-            tested = (MissingFile("net", game, net, None) for net, game in experiment_nets(state).items())
-            files |= {file.name: file for file in tested if file.name not in files}
+            experiment_files = (MissingFile("net", game, net, None) for net, game in experiment_nets(state).items())
+            files |= {file.name: file for file in experiment_files if file.name not in files}
         if not state.is_guest(self._node.name):
             files |= {file.name: file for file in files_own_nodes_need(state) if file.name not in files}
+
         folder = self._node.folder
         return [file for file in files.values() if find_local_file(folder, file.name, file.kind, file.game) is None]
 
@@ -210,7 +224,7 @@ class ModelReplicator:
         return EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES
 
     async def _fetch_net(self, file: MissingFile) -> None:
-        """Fetch a net; after a failure the leader polls all nodes for it, so that others can get it from there."""
+        """Fetch a net. After a failure the leader polls all nodes for it, so that others can get it from there."""
         self._served_at[file.game] = monotonic()
         if file in self._problems and current_leader(self._node.state) == self._node.name:
             alive = self._files.live_nodes()
@@ -221,14 +235,16 @@ class ModelReplicator:
             self.wake_installer()
 
     async def _fetch_result_file(self, file: MissingFile, others: frozenset[str]) -> None:
-        found = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
+        listing = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
+        # If no known manifest lists the file, poll its maker, and then all nodes.
         for nodes in (others & {file.maker}, others):
-            if found is None:
+            if listing is None:
                 await self._files.peers.refresh(nodes)
-                found = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
-        if found is None:
+                listing = self._files.peers.find_by_digest_prefix(file.kind, file.game, file.name)
+        if listing is None:
             raise FetchError(f"{file.kind} {file.name} of {file.game} was not found on {', '.join(sorted(others))}")
-        ref, holders = found
+
+        ref, holders = listing
         ordered = sorted(holders, key=lambda node: node != file.maker)
         await self._files.fetcher.fetch(ref.sha256, file.kind, file.game, ordered, ref)
 
@@ -237,7 +253,10 @@ class ChampionInstallMonitor:
     """Monitors at every poll that this node gets each champion installed, whichever step fails or hangs."""
 
     def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
-        """`get_awaited` returns the champions that are not installed yet, by digest."""
+        """Register the duty of distribution.
+
+        `get_awaited` returns the champions that are not installed yet, by digest.
+        """
         self._node = node
         self._get_awaited = get_awaited
         self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net
@@ -283,7 +302,7 @@ def files_own_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
 
 
 def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[MissingFile]:
-    """Yield the files that the leader should have besides; reads the gauntlets that are here."""
+    """Yield the further files that only the leader needs. Reads the gauntlets that are on this node."""
     for learner in state.learners.values():
         if learner.current is not None:
             trainer = node_that_trained_net(state, learner.game, learner.current)
@@ -299,4 +318,6 @@ def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[Miss
 
 def _find_gauntlet_node(state: ClusterState, stem: str) -> str | None:
     jobs = reversed(state.jobs.finished.values())
-    return next((it.node for it in jobs if isinstance(it.outcome, GauntletOutcome) and it.outcome.result == stem), None)
+    return next(
+        (job.node for job in jobs if isinstance(job.outcome, GauntletOutcome) and job.outcome.result == stem), None
+    )

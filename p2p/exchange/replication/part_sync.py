@@ -18,13 +18,13 @@ from p2p.exchange.context import FileExchangeContext
 from p2p.exchange.transfer.download_installer import destination_path
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gate import offer_file as delegated
+from ringrift_core.evaluation.gate import offer_file
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 PASS_S = 1.0
-STEP_S = 300.0  # for one pass, its fetches included
-FETCH_S = 10.0  # for a part, so that a node that hangs delays no other
-TRIES_MAX = 5  # for a part that cannot be fetched
+STEP_S = 300.0  # timeout of one pass, including its fetches
+FETCH_S = 10.0  # timeout for one part, so that a hanging node delays no other
+TRIES_MAX = 5  # attempts to fetch one part
 CLEAN_PASSES = 60  # passes between two removals of files that nobody needs
 
 logger = logging.getLogger(__name__)
@@ -36,20 +36,21 @@ class GauntletPartFetcher:
     def __init__(self, files: FileExchangeContext) -> None:
         self._files = files
         self._node = files.node
-        self._offers: dict[str, delegated.DelegatedChunkList] = {}  # as last written, by gauntlet
+        self._offers: dict[str, offer_file.DelegatedChunkList] = {}  # as last written, by gauntlet
         self._tries: dict[str, int] = {}  # failed fetches, by digest
         self._passes = 0
         self.service = periodic_service("PART_SYNC", PASS_S, self.fetch_missing, timeout_s=STEP_S)
 
     async def fetch_missing(self) -> int:
-        """Fetch the finished parts of this node's gauntlets; return how many files arrived."""
+        """Fetch the finished parts of this node's gauntlets, and return how many files arrived."""
         state = self._node.state
         fetched = 0
-        mine = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
-        self._offers = {job.id: self._offers[job.id] for job in mine if job.id in self._offers}
-        needed = {_part_digest(part) for job in mine for part in find_gauntlet_part_jobs(state, job)}
+        gauntlets = [job for job in state.jobs.on(self._node.name) if job.kind == "gauntlet"]
+        self._offers = {job.id: self._offers[job.id] for job in gauntlets if job.id in self._offers}
+        needed = {_part_digest(part) for job in gauntlets for part in find_gauntlet_part_jobs(state, job)}
         self._tries = {digest: tries for digest, tries in self._tries.items() if digest in needed}
-        for job in mine:
+
+        for job in gauntlets:
             parts = find_gauntlet_part_jobs(state, job)
             await self._write_part_list(job, parts)
             missing = [part for part in parts if await asyncio.to_thread(self._is_missing, part)]
@@ -57,13 +58,14 @@ class GauntletPartFetcher:
             if missing:
                 await self._write_part_list(job, parts)
             fetched += sum(arrived)
+
         self._passes += 1
         if self._passes % CLEAN_PASSES == 0:
             await asyncio.to_thread(self.delete_stale_parts, self._node.state)
         return fetched
 
     def delete_stale_parts(self, state: ClusterState) -> int:
-        """Remove the parts of gauntlets that have ended; return how many. Works on the disk."""
+        """Remove the parts of gauntlets that have ended, and return how many. Works on the disk."""
         if any(job.kind == "part" for job in state.jobs.on(self._node.name)):
             return 0  # a part may have been written that is not in the state yet
         active = (job for job in state.jobs.active.values() if job.kind == "gauntlet")
@@ -75,14 +77,13 @@ class GauntletPartFetcher:
         return len(stale)
 
     async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
-        offer = await asyncio.to_thread(
-            lambda: delegated.DelegatedChunkList(parts=tuple(self._list_delegated_parts(parts))[-delegated.PARTS_MAX :])
-        )
+        chunks = await asyncio.to_thread(lambda: tuple(self._list_delegated_parts(parts)))
+        offer = offer_file.DelegatedChunkList(parts=chunks[-offer_file.PARTS_MAX :])
         path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return
         try:
-            await asyncio.to_thread(delegated.write_delegated_chunks, path, offer)
+            await asyncio.to_thread(offer_file.write_delegated_chunks, path, offer)
         except StorageError as error:
             logger.warning(
                 "PART_SYNC: %s cannot share its games with other nodes and is playing them all itself: %s",
@@ -92,7 +93,7 @@ class GauntletPartFetcher:
             return
         self._offers[job.id] = offer
 
-    def _list_delegated_parts(self, parts: tuple[Job, ...]) -> Iterator[delegated.DelegatedChunk]:
+    def _list_delegated_parts(self, parts: tuple[Job, ...]) -> Iterator[offer_file.DelegatedChunk]:
         for part in parts:
             assert isinstance(part.task, GauntletPartTask), "they are parts"
             path = self._part_path(part)
@@ -100,7 +101,7 @@ class GauntletPartFetcher:
             if is_here or part.status in ASSIGNED or self._can_fetch(part):
                 task = part.task
                 file = str(path) if is_here else None
-                yield delegated.DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
+                yield offer_file.DelegatedChunk(row=task.row, first=task.first, last=task.last, file=file)
 
     def _part_path(self, part: Job) -> Path | None:
         digest = _part_digest(part)
@@ -130,5 +131,5 @@ class GauntletPartFetcher:
 
 
 def _part_digest(part: Job) -> str | None:
-    """Return the digest of a finished part's file; None before it is finished."""
+    """Return the digest of a finished part's file, or None before it is finished."""
     return part.outcome.sha256 if isinstance(part.outcome, GauntletPartOutcome) else None

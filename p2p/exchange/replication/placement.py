@@ -24,7 +24,7 @@ from functools import cached_property
 from managers.files.file_ref import FileRef
 from managers.files.records import MissingShards
 
-ROWS_MAX = 50
+ROWS_MAX = 50  # most groups of missing shards that are reported
 REPLICAS = 2
 DAY_S = 86_400
 # Nodes that hold a shard, with their references to it, by digest; guests come last.
@@ -35,30 +35,38 @@ class ReplicaRing:
     """The successors of all live nodes; every node computes the same ones."""
 
     def __init__(self, nodes: Iterable[str], choices: Iterable[Collection[str]], spot: Collection[str] = ()) -> None:
-        """`choices` are the nodes that may be successors, the preferred first; a later set is used only if needed.
+        """Compute each node's successor.
 
-        The successor of a `spot` node is not one itself, where possible.
+        `choices` are sets of possible successors, the preferred set first. A later set is used only if the earlier ones
+        offer no other node. Where possible, the successor of a `spot` node is not a spot node.
         """
         positions = {node: hashlib.sha256(node.encode()).digest() for node in nodes}
         rings = [sorted((positions[node], node) for node in choice) for choice in choices]
-        steady = [it for it in rings[0] if it[1] not in spot]
+        non_spot_ring = [(position, node) for position, node in rings[0] if node not in spot]
+
         self._successors: dict[str, str] = {}
         for node, position in positions.items():
-            for ring in [steady, *rings] if node in spot else rings:
-                if ring and (successor := ring[bisect_right(ring, (position, node)) % len(ring)][1]) != node:
+            candidate_rings = [non_spot_ring, *rings] if node in spot else rings
+            for ring in filter(None, candidate_rings):
+                next_index = bisect_right(ring, (position, node)) % len(ring)
+                _, successor = ring[next_index]
+                if successor != node:
                     self._successors[node] = successor
                     break
 
     def successors(self, nodes: Iterable[str]) -> set[str]:
-        """The nodes that hold the replicas of `nodes`."""
+        """Return the nodes that hold the replicas of `nodes`."""
         return {self._successors[node] for node in nodes if node in self._successors}
 
     def predecessors(self, successors: Collection[str]) -> set[str]:
-        """The nodes whose replicas `successors` hold."""
+        """Return the nodes whose replicas `successors` hold."""
         return {node for node, successor in self._successors.items() if successor in successors}
 
     def neighbours(self, node: str, *, is_draining: bool = False) -> frozenset[str]:
-        """The nodes whose manifests a node polls; a draining one also follows the second copy, as its own leaves."""
+        """Return the nodes whose manifests a node polls.
+
+        A draining node also polls its successor's successor, which takes the copy that replaces its own.
+        """
         sources = self.predecessors({node})
         successors = self.successors([node])
         further = self.successors(successors) if is_draining else ()
@@ -90,7 +98,7 @@ class LiveNodes:
 
     @cached_property
     def ring(self) -> ReplicaRing | None:
-        """The ring of a large cluster; None in a small one, and while too few nodes know of rings."""
+        """The ring of a large cluster. It is None in a small one, and while too few nodes support rings."""
         nodes = self.non_draining & self.on_ring
         return ReplicaRing(self.nodes, (nodes - self.guests, nodes), self.spot) if len(nodes) >= REPLICAS else None
 
@@ -113,7 +121,7 @@ class LiveNodes:
 
     @cached_property
     def non_guest_nodes(self) -> frozenset[str]:
-        """Those of them that are not guests."""
+        """The non-draining nodes that are not guests."""
         return self.non_draining - self.guests
 
     def is_fully_replicated(self, holders: Collection[str]) -> bool:
@@ -125,12 +133,14 @@ class LiveNodes:
 
         Guests do not count, unless there are no others: so no guest can keep the games of others from counting.
         """
-        holding = self.non_draining & frozenset(holders)
-        counting = self.non_guest_nodes or self.non_draining
-        return len(holding & counting) >= min(REPLICAS, len(counting)) and self._has_non_spot_holder(holding)
+        lasting_holders = self.non_draining & frozenset(holders)
+        counted_nodes = self.non_guest_nodes or self.non_draining
+        return len(lasting_holders & counted_nodes) >= min(REPLICAS, len(counted_nodes)) and self._has_non_spot_holder(
+            lasting_holders
+        )
 
-    def _has_non_spot_holder(self, chosen: frozenset[str]) -> bool:
-        return bool(chosen - self.spot) or self.non_draining <= self.spot
+    def _has_non_spot_holder(self, holders: frozenset[str]) -> bool:
+        return bool(holders - self.spot) or self.non_draining <= self.spot
 
 
 def holder_names(holdings: Iterable[tuple[str, FileRef]]) -> list[str]:
@@ -144,31 +154,37 @@ def choose_replica_nodes(key: str, producers: Collection[str], alive: LiveNodes)
     Guests are among them only where there are too few other nodes.
     """
     eligible = alive.non_guest_nodes if len(alive.non_guest_nodes) >= alive.target_replica_count else alive.non_draining
-    living = eligible & frozenset(producers)
-    chosen = sorted(living)[: alive.target_replica_count]
+    live_producers = eligible & frozenset(producers)
+    chosen = sorted(live_producers)[: alive.target_replica_count]
+
     others = list(eligible - set(chosen))
     others.sort(key=lambda node: (node not in alive.guests, _rendezvous_hash(key, node)), reverse=True)
     chosen += others[: alive.target_replica_count - len(chosen)]
-    steady = [node for node in others if node not in alive.spot]
-    if len(chosen) > len(living) and steady and not set(chosen) - alive.spot:
-        chosen[-1] = steady[0]
+
+    # If all chosen nodes are spot instances, replace the last one, unless it is a producer.
+    non_spot_nodes = [node for node in others if node not in alive.spot]
+    if len(chosen) > len(live_producers) and non_spot_nodes and not set(chosen) - alive.spot:
+        chosen[-1] = non_spot_nodes[0]
     return tuple(chosen)
 
 
 def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], alive: LiveNodes) -> tuple[str, ...]:
-    """Return the nodes that should hold a shard, of which `holdings` are the present holders.
+    """Return the nodes that should hold a shard, given its present holders.
 
-    Of a shard that only guests hold one other node takes the first copy.
+    If only guests hold the shard, a single other node takes the first copy, since it also counts the games.
     """
     if alive.ring is not None:
-        found = alive.ring.successors(holder_names(holdings))
-        is_unread = alive.guests.issuperset(holder_names(holdings))
-        return tuple(found - alive.guests if is_unread and alive.non_guest_nodes else found)
-    producers = [node for node, it in holdings if it.own]
-    if own := [node for node in producers if node not in alive.guests]:
-        key = f"{min(own)} {ref.at // DAY_S}"
+        successors = alive.ring.successors(holder_names(holdings))
+        is_unverified = alive.guests.issuperset(holder_names(holdings))
+        return tuple(successors - alive.guests if is_unverified and alive.non_guest_nodes else successors)
+
+    # The key sends all of a producer's shards of one day to the same node.
+    producers = [node for node, held_ref in holdings if held_ref.own]
+    if own_producers := [node for node in producers if node not in alive.guests]:
+        key = f"{min(own_producers)} {ref.at // DAY_S}"
     else:  # one node counts all games of a guest, whatever it says of them
         key = min(producers, default=ref.sha256)
+
     if alive.non_guest_nodes and alive.guests.issuperset(holder_names(holdings)):
         return (max(alive.non_guest_nodes, key=lambda node: _rendezvous_hash(key, node)),)
     return choose_replica_nodes(key, producers, alive)
@@ -179,14 +195,14 @@ def missing_assigned_shards(known: Holders, mine: Collection[str], alive: LiveNo
 
     `known`: the live nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
     """
-    found = []
+    missing_refs = []
     for sha256, holdings in known.items():
         if sha256 in mine or alive.is_fully_replicated(holder_names(holdings)):
             continue
         ref = holdings[0][1]
         if alive.me in choose_copy_targets(ref, holdings, alive):
-            found.append(ref)
-    return sorted(found, key=lambda ref: ref.newest_first_key)
+            missing_refs.append(ref)
+    return sorted(missing_refs, key=lambda ref: ref.newest_first_key)
 
 
 def durable_merged_shards(
@@ -200,7 +216,8 @@ def durable_merged_shards(
     merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
     for sha256, holdings in others.items():
         if sha256 in merged or holdings[0][1].parts:
-            merged.setdefault(sha256, (holdings[0][1], []))[1].extend(holder_names(holdings))
+            _, nodes = merged.setdefault(sha256, (holdings[0][1], []))
+            nodes.extend(holder_names(holdings))
     return [(ref, nodes) for ref, nodes in merged.values() if ref.sha256 not in wrong and alive.is_durable(nodes)]
 
 
@@ -216,15 +233,15 @@ def fit_shards_to_quota(
 ) -> tuple[list[FileRef], list[FileRef]]:
     """Return which shards to fetch and which fetched ones to remove, so that the newest fit into the quota."""
     held = list(held)
-    here = {ref.sha256 for ref in held}
-    left = quota_bytes
+    held_digests = {ref.sha256 for ref in held}
+    left_bytes = quota_bytes
     fetch = []
     drop = []
     for ref in sorted([*held, *wanted], key=lambda ref: ref.newest_first_key):
-        left -= ref.size_bytes
-        if left >= 0 and ref.sha256 not in here:
+        left_bytes -= ref.size_bytes
+        if left_bytes >= 0 and ref.sha256 not in held_digests:
             fetch.append(ref)
-        elif left < 0 and ref.sha256 in here:
+        elif left_bytes < 0 and ref.sha256 in held_digests:
             drop.append(ref)
     return fetch, drop
 
@@ -239,26 +256,27 @@ def find_unavailable_shards(
     """
     holders: dict[str, list[str]] = {}
     refs: dict[str, FileRef] = {}
-    for node, holds in silent.items():
-        for ref in holds:
+    for node, node_refs in silent.items():
+        for ref in node_refs:
             if ref.kind == "shard" and ref.sha256 not in available and ref.stem not in merged:
                 holders.setdefault(ref.sha256, []).append(node)
                 refs[ref.sha256] = ref
-    found: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
+
+    groups: dict[tuple[str, tuple[str, ...]], list[FileRef]] = {}
     for sha256, nodes in holders.items():
-        found.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
+        groups.setdefault((refs[sha256].game, tuple(sorted(nodes))), []).append(refs[sha256])
     rows = (
         MissingShards(
             game=game,
             nodes=nodes,
             shards=len(shards),
-            games=sum(it.games for it in shards),
-            rows=sum(it.rows for it in shards),
+            games=sum(shard.games for shard in shards),
+            rows=sum(shard.rows for shard in shards),
         )
-        for (game, nodes), shards in sorted(found.items())
+        for (game, nodes), shards in sorted(groups.items())
     )
     return tuple(rows)[:ROWS_MAX]
 
 
-def _rendezvous_hash(sha256: str, node: str) -> bytes:
-    return hashlib.sha256(f"{sha256} {node}".encode()).digest()
+def _rendezvous_hash(key: str, node: str) -> bytes:
+    return hashlib.sha256(f"{key} {node}".encode()).digest()

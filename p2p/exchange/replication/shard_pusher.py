@@ -15,16 +15,16 @@ from p2p.exchange.replication.placement import choose_copy_targets
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
 
 IDLE_S = 60.0
-STEP_S = 60.0  # for all shards that wait
-OFFER_S = 20.0  # for one shard to be copied
-WAITING_MAX = 100  # shards; what is beyond is left to SHARD_SYNC
+STEP_S = 60.0  # timeout for offering all waiting shards
+OFFER_S = 20.0  # how long the other node may take to copy one shard
+WAITING_MAX = 100  # older shards beyond this many are left to SHARD_SYNC
 
 
 class SpotNodeShardPusher:
-    """The shards of this node that no other node knows yet."""
+    """Offers this node's new shards to the nodes that should copy them."""
 
     def __init__(self, files: FileExchangeContext, guest_replication: asyncio.Event) -> None:
-        """Setting `guest_replication` starts a pass of that service."""
+        """Create the pusher. Setting `guest_replication` starts a pass of that service."""
         self._guest_replication = guest_replication
         self._files = files
         self._waiting: list[str] = []  # names of shards
@@ -32,7 +32,7 @@ class SpotNodeShardPusher:
         self.service = periodic_service("NEW_SHARDS", IDLE_S, self.push_pending, timeout_s=STEP_S, wake=self._wake)
 
     def queue_reported_shard(self, _job: Job, report: JobMessage) -> None:
-        """Offer the shard that a job reports, if it does."""
+        """Queue the shard that a job has reported, if this node must have its games copied at once."""
         if report.get("event") != "shard":
             return
         node = self._files.node
@@ -41,7 +41,8 @@ class SpotNodeShardPusher:
             if is_urgent:
                 self._guest_replication.set()
         elif is_urgent or node.settings.node.spot:
-            self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS_SUFFIX)][-WAITING_MAX:]
+            stem = str(report.get("name")).removesuffix(ARRAYS_SUFFIX)
+            self._waiting = [*self._waiting, stem][-WAITING_MAX:]
             self._wake.set()
 
     async def push_pending(self) -> None:
@@ -51,7 +52,7 @@ class SpotNodeShardPusher:
         refs = await self._files.table.list_shards(at_once=True) if waiting else ()
         alive = self._files.live_nodes().without_audited_guests
         async with asyncio.TaskGroup() as group:
-            for ref in (it for it in refs if it.stem in waiting):
+            for ref in (shard for shard in refs if shard.stem in waiting):
                 for node in {*choose_copy_targets(ref, [(alive.me, ref)], alive)} - {alive.me}:
                     body = ref.model_dump_json().encode()
                     offer = self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)

@@ -35,13 +35,13 @@ from ringrift_core.errors import StorageError
 
 GB = 1_000_000_000
 FETCHED_AT_ONCE = 2
-FETCHED_PER_PASS = 64  # then the newest shards are determined again
-# Between the first passes of a node that has announced nothing, so that the games of a small cluster count early.
+FETCHED_PER_PASS = 64  # the next pass starts with the newest shards again
+# Until a node has announced a shard, its first passes come this quickly, so that a small cluster's games count early.
 SOON_S = 1.0
 SOON_PASSES = 120
-PASS_MAX_S = 600.0  # for one pass, its fetches included
+PASS_MAX_S = 600.0  # timeout of one pass, including its fetches
 REFUSED_PASSES = 12  # passes before a shard that could not be fetched is tried again
-DEADLINE_PASSES = 3 * REFUSED_PASSES  # without a copy, but at least PASS_MAX_S
+DEADLINE_PASSES = 3 * REFUSED_PASSES  # this many passes without a copy count as a stall, but at least PASS_MAX_S
 REPLICATION = DutySpec(
     "replication",
     ConditionType.REPLICATION_STALLED,
@@ -68,14 +68,14 @@ class ShardReplicator:
         self._guest_shards = guest_shards
         self._replaced = frozenset[str]()  # shards whose games are in merged ones, as of the last pass
         self._paused: dict[str, int] = {}  # passes before a shard is tried again, by digest
-        self._settled: tuple[object, ...] | None = None  # what a pass saw that found nothing to do
+        self._settled: tuple[object, ...] | None = None  # the inputs of the last pass, if it found nothing to do
         self.passes = SyncPassTracker()
         interval_s = self._node.settings.exchange.interval_seconds
         wake = self.passes.wake
         self._uncopied = frozenset[str]()  # own shards that were waiting for a copy at the last pass
-        self._outbound_inputs: object = None  # from which they were computed
-        self._is_outbound_stalled = False  # none of those of the pass before had been copied
-        self._fetch_errors: dict[str, str] = {}  # of shards that are still wanted, by digest
+        self._outbound_inputs: object = None  # the inputs from which `_uncopied` was computed
+        self._is_outbound_stalled = False  # no waiting shard was copied between the last two passes
+        self._fetch_errors: dict[str, str] = {}  # by digest, for shards that are still wanted
         self._duty = self._node.duties.register(
             REPLICATION, max(PASS_MAX_S, DEADLINE_PASSES * interval_s), is_blocked=self._node.is_write_blocked
         )
@@ -84,7 +84,7 @@ class ShardReplicator:
         )
 
     async def fetch_missing(self) -> int:
-        """Compare manifests with the other nodes and fetch shards, once; return how many arrived."""
+        """Compare manifests with the other nodes and fetch shards, once, and return how many arrived."""
         self.passes.start_pass()
         with self._duty.track_attempt():
             fetched = await self._sync_shards()
@@ -97,17 +97,19 @@ class ShardReplicator:
         """Record a failure if no waiting shard of this node was copied since the last pass."""
         if self._node.state.is_known_guest(self._node.name):  # its games wait for verification, which is rate-limited
             return
-        before = self._uncopied
+        previously_uncopied = self._uncopied
         refs = await self._table.list_shards()
         announced = self._table.announced
+
         if (refs, announced) != self._outbound_inputs:
             self._outbound_inputs = refs, announced
             self._uncopied = frozenset(ref.stem for ref in refs if ref.own and not ref.parts) - announced
-        self._is_outbound_stalled = bool(before) and before <= self._uncopied
+        self._is_outbound_stalled = bool(previously_uncopied) and previously_uncopied <= self._uncopied
         if self._is_outbound_stalled:
             self._duty.record_failure(f"no other node has copied {len(self._uncopied)} of this node's shards")
 
     async def _sync_shards(self) -> int:
+        """Run one pass, and return how many shards have arrived."""
         alive = self._files.live_nodes().without_audited_guests
         polled = alive.polled_neighbours if is_large_cluster(self._node.state) else self._files.live_peers()
         if polled:
@@ -115,41 +117,52 @@ class ShardReplicator:
         await self._files.peers.poll_neighbours(polled)
         await asyncio.to_thread(self._files.withdrawn.reinstate_restored)
         await self._files.withdrawn.publish()
-        here = await self._table.list_shards()
-        withdrawn = self._files.withdrawn
-        seen = here, self._files.peers.version, alive, frozenset(self._node.state.members), withdrawn.known
-        if seen == self._settled:
+
+        # In a quiet cluster, nothing has changed since a pass that found nothing to do.
+        scanned_refs = await self._table.list_shards()
+        members = frozenset(self._node.state.members)
+        inputs = (scanned_refs, self._files.peers.version, alive, members, self._files.withdrawn.known)
+        if inputs == self._settled:
             return 0
-        mine = await self._files.purge_withdrawn_shards()
-        unused = len(mine) != len(here)
+
+        # Find out where each shard is, and announce the own ones that have enough copies.
+        local_refs = await self._files.purge_withdrawn_shards()
+        has_withdrawn_shards = len(local_refs) != len(scanned_refs)
         holders = await asyncio.to_thread(self._find_shard_holders, alive)
-        await asyncio.to_thread(self._mark_durable_shards, mine, holders, alive)
-        available = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in mine)}
-        self._replaced = self._superseded_shards(mine, holders, alive)
-        silent = self._files.peers.files_on_silent_nodes(self._node.state.members)
+        await asyncio.to_thread(self._mark_durable_shards, local_refs, holders, alive)
+        self._replaced = self._superseded_shards(local_refs, holders, alive)
+        await self._record_unavailable_shards(local_refs, holders, alive)
+
+        # Choose what to fetch, and make space for it within the quota.
+        wanted_refs = self._shards_to_fetch(local_refs, holders, alive)
+        due_refs = [ref for ref in wanted_refs if not self._tick_retry_backoff(ref.sha256)]
+        to_fetch, to_delete = self._fit_to_quota(local_refs, due_refs, holders, alive)
+        retried = {ref.sha256 for ref in wanted_refs} & {*self._paused, *(ref.sha256 for ref in to_fetch)}
+        self._fetch_errors = {sha256: error for sha256, error in self._fetch_errors.items() if sha256 in retried}
+        if to_delete and not self._node.jobs.training_jobs:
+            await asyncio.to_thread(self._table.delete, to_delete)
+        elif to_delete:
+            to_fetch = []  # a training may be reading the old shards, so there is no space until it ends
+
+        has_work = to_fetch or to_delete or has_withdrawn_shards or self._paused or self._source.blocked_guests
+        self._settled = None if has_work else inputs
+        return await self._fetch_all(to_fetch[:FETCHED_PER_PASS], self._drop_blocked_guests(holders))
+
+    async def _record_unavailable_shards(
+        self, local_refs: Iterable[FileRef], holders: Holders, alive: LiveNodes
+    ) -> None:
+        """Note in the table of shards which ones only silent nodes hold."""
+        available = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in local_refs)}
         is_audited = self._files.policy.is_audited_guest  # their copies are not listed, so nothing is known of them
-        silent = {
+        silent_files = {
             node: refs
-            for node, refs in silent.items()
-            if not (node in withdrawn or is_audited(node) or is_audited(alive.me))
+            for node, refs in self._files.peers.files_on_silent_nodes(self._node.state.members).items()
+            if not (node in self._files.withdrawn or is_audited(node) or is_audited(alive.me))
         }
-        self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent, available, self._replaced)
-        wanted = self._shards_to_fetch(mine, holders, alive)
-        errors = self._fetch_errors
-        wanted_digests = {ref.sha256 for ref in wanted}
-        wanted = [ref for ref in wanted if not self._tick_retry_backoff(ref.sha256)]
-        fetch, drop = self._fit_to_quota(mine, wanted, holders, alive)
-        retried = wanted_digests & {*self._paused, *(ref.sha256 for ref in fetch)}
-        self._fetch_errors = {sha256: error for sha256, error in errors.items() if sha256 in retried}
-        if drop and not self._node.jobs.training_jobs:
-            await asyncio.to_thread(self._table.delete, drop)
-        elif drop:
-            fetch = []  # there is space again once nobody reads them
-        self._settled = None if fetch or drop or unused or self._paused or self._source.blocked_guests else seen
-        return await self._fetch_all(fetch[:FETCHED_PER_PASS], self._drop_blocked_guests(holders))
+        self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent_files, available, self._replaced)
 
     async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
-        """Fetch a shard that another node has just written; return whether it is here."""
+        """Fetch a shard that another node has just written, and return whether it is here."""
         if self._files.policy.is_audited_guest(holder):
             return await self._guest_shards.accept_shard_offer(ref, holder)
         holdings = [(holder, ref)]
@@ -165,9 +178,9 @@ class ShardReplicator:
     def planned_fetches(self) -> Iterator[PlannedDownload]:
         """Yield the shards that the next passes will fetch, as of the last poll of other nodes."""
         alive = self._files.live_nodes().without_audited_guests
-        mine = self._table.list_shards_blocking()
+        local_refs = self._table.list_shards_blocking()
         holders = self._find_shard_holders(alive)
-        fetch, _ = self._fit_to_quota(mine, self._shards_to_fetch(mine, holders, alive), holders, alive)
+        fetch, _ = self._fit_to_quota(local_refs, self._shards_to_fetch(local_refs, holders, alive), holders, alive)
         for ref in fetch:
             nodes = tuple(holder_names(holders[ref.sha256]))
             yield PlannedDownload(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
@@ -184,42 +197,53 @@ class ShardReplicator:
         blocked = self._source.blocked_guests
         if not blocked:
             return holders
-        usable = ((sha256, [it for it in holdings if it[0] not in blocked]) for sha256, holdings in holders.items())
+        usable = (
+            (sha256, [holding for holding in holdings if holding[0] not in blocked])
+            for sha256, holdings in holders.items()
+        )
         return {sha256: holdings for sha256, holdings in usable if holdings}
 
-    def _superseded_shards(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> frozenset[str]:
-        return superseded_shards(mine, holders, alive, self._table.false_merges)
+    def _superseded_shards(self, local_refs: Collection[FileRef], holders: Holders, alive: LiveNodes) -> frozenset[str]:
+        return superseded_shards(local_refs, holders, alive, self._table.false_merges)
 
-    def _shards_to_fetch(self, mine: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
-        merged = self._superseded_shards(mine, holders, alive)
-        wanted = missing_assigned_shards(holders, {ref.sha256 for ref in mine}, alive)
+    def _shards_to_fetch(self, local_refs: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
+        superseded_stems = self._superseded_shards(local_refs, holders, alive)
+        wanted = missing_assigned_shards(holders, {ref.sha256 for ref in local_refs}, alive)
         usable = self._drop_blocked_guests(holders)
-        wanted = [ref for ref in wanted if ref.stem not in merged and ref.sha256 in usable]
+        wanted = [ref for ref in wanted if ref.stem not in superseded_stems and ref.sha256 in usable]
         wanted = [ref for ref in wanted if ref.sha256 not in self._table.rejected]
         return [ref for ref in wanted if ref.at > self._table.deleted_until.get(ref.game, -1)]
 
     def _fit_to_quota(
-        self, mine: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LiveNodes
+        self, local_refs: Iterable[FileRef], wanted: Iterable[FileRef], holders: Holders, alive: LiveNodes
     ) -> tuple[list[FileRef], list[FileRef]]:
-        """Return which shards to fetch and which ones to remove for that, but none for those that only guests have."""
-        offered = list[FileRef]()
-        others = list[FileRef]()
-        held = [ref for ref in mine if not ref.own]
+        """Return the shards to fetch and the copies to delete for them.
+
+        Shards that only guests hold are not verified yet, so no copy is deleted for their sake.
+        """
+        unverified = list[FileRef]()
+        verified = list[FileRef]()
         for ref in wanted:
-            (offered if alive.guests.issuperset(holder_names(holders[ref.sha256])) else others).append(ref)
+            if alive.guests.issuperset(holder_names(holders[ref.sha256])):
+                unverified.append(ref)
+            else:
+                verified.append(ref)
+
         quota = int(self._node.settings.exchange.shards_gb * GB)
-        fetch, drop = fit_shards_to_quota(held, others, quota)
-        return [*fetch, *fit_shards_to_quota([*held, *others], offered, quota)[0]], drop
+        copies = [ref for ref in local_refs if not ref.own]
+        verified_to_fetch, to_delete = fit_shards_to_quota(copies, verified, quota)
+        unverified_to_fetch, _ = fit_shards_to_quota([*copies, *verified], unverified, quota)
+        return [*verified_to_fetch, *unverified_to_fetch], to_delete
 
     async def _run_pass(self) -> None:
         await self.fetch_missing()
         if self.passes.started < SOON_PASSES and not self._table.announced and self._files.live_nodes().ring is None:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
-    def _mark_durable_shards(self, mine: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
-        pending = (ref for ref in mine if ref.own and ref.stem not in self._table.announced)
-        durable = (it for it in pending if alive.is_durable([alive.me, *holder_names(holders.get(it.sha256, ()))]))
-        self._table.mark_replicated(it.stem for it in durable)
+    def _mark_durable_shards(self, local_refs: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
+        pending = (ref for ref in local_refs if ref.own and ref.stem not in self._table.announced)
+        durable = (ref for ref in pending if alive.is_durable([alive.me, *holder_names(holders.get(ref.sha256, ()))]))
+        self._table.mark_replicated(ref.stem for ref in durable)
 
     async def _fetch_all(self, refs: Iterable[FileRef], holders: Holders) -> int:
         slots = asyncio.Semaphore(FETCHED_AT_ONCE)
@@ -254,7 +278,8 @@ class ShardReplicator:
         return True
 
     def _tick_retry_backoff(self, sha256: str) -> bool:
-        left = self._paused.pop(sha256, 0)
-        if left > 0:  # the entry stays until the retry, so that no pass counts as settled before it
-            self._paused[sha256] = left - 1
-        return left > 0
+        """Count down a shard's pause after a failed fetch, and return whether it is still paused."""
+        passes_left = self._paused.pop(sha256, 0)
+        if passes_left > 0:  # the entry stays until the retry, so that no pass counts as settled before it
+            self._paused[sha256] = passes_left - 1
+        return passes_left > 0

@@ -14,49 +14,54 @@ from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.tasks import required_nets
 
 NEWEST = 20  # nets of a configuration that stay on an own node, whatever became of them
-NEWEST_MIN = 2  # where more would exceed NEWEST_BYTES
-NEWEST_BYTES = 2_000_000_000  # for all configurations together
-RENTED_CACHE_BYTES = 2_000_000_000  # of nets that a rented machine does not need now
+NEWEST_MIN = 2  # this many stay even if they exceed NEWEST_BYTES
+NEWEST_BYTES = 2_000_000_000  # size limit of the newest nets of all configurations together
+RENTED_CACHE_BYTES = 2_000_000_000  # space for nets that a rented machine does not need now
 
 
 def choose_evicted_nets(
     state: ClusterState, node: str, held: Mapping[str, int], quota_bytes: int, shortage_bytes: int
 ) -> list[str]:
-    """The nets that a node deletes; `held` has the sizes of its nets, oldest first.
+    """Choose the nets that a node deletes. `held` has the sizes of its nets, oldest first.
 
     `quota_bytes` is `exchange.nets_gb`; `shortage_bytes` is positive when the disk is nearly full.
     """
     if not state.is_rented(node):
         unneeded = unneeded_nets(state)
-        spare = [net for net in held if net in unneeded]
-        excess_bytes = sum(held[net] for net in spare) - quota_bytes
-        return spare if shortage_bytes > 0 else _take_until_bytes(spare, held, excess_bytes)
+        spare_nets = [net for net in held if net in unneeded]
+        excess_bytes = sum(held[net] for net in spare_nets) - quota_bytes
+        return spare_nets if shortage_bytes > 0 else _take_until_bytes(spare_nets, held, excess_bytes)
+
+    # A rented machine may delete any net that is not pinned, and starts with those that the cluster no longer uses.
     pinned = set(_pinned_nets_on_rented(state, node))
     useful = {net for learner in state.learners.values() for net in _nets_in_use(learner)}
-    spare = [net for net in held if net not in pinned and any(net in game.nets for game in state.learners.values())]
-    excess_bytes = sum(held[net] for net in spare) - min(quota_bytes, RENTED_CACHE_BYTES)
-    return _take_until_bytes(sorted(spare, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
+    spare_nets = [
+        net for net in held if net not in pinned and any(net in game.nets for game in state.learners.values())
+    ]
+    excess_bytes = sum(held[net] for net in spare_nets) - min(quota_bytes, RENTED_CACHE_BYTES)
+    return _take_until_bytes(sorted(spare_nets, key=lambda net: net in useful), held, max(excess_bytes, shortage_bytes))
 
 
 def unneeded_nets(state: ClusterState) -> frozenset[str]:
-    """The nets that are not new, promotable or retained, and that no job or experiment needs."""
-    old = set[str]()
+    """Return the nets that are not new, promotable or retained, and that no job or experiment needs."""
+    old_nets = set[str]()
     for learner in state.learners.values():
         nets = list(learner.nets.values())
-        fitting = NEWEST_BYTES // len(state.learners) // max([1, *(net.size_bytes for net in nets[-NEWEST:])])
-        needed = set(_pending_nets(learner))
-        old |= {net.sha256 for net in nets[: -min(NEWEST, max(NEWEST_MIN, fitting))]} - needed
-    return frozenset(old - retained_nets(state) - _nets_used_by_jobs(state) - experiment_nets(state).keys())
+        largest_bytes = max([1, *(net.size_bytes for net in nets[-NEWEST:])])
+        fitting_count = NEWEST_BYTES // len(state.learners) // largest_bytes
+        kept_count = min(NEWEST, max(NEWEST_MIN, fitting_count))
+        old_nets |= {net.sha256 for net in nets[:-kept_count]} - set(_pending_nets(learner))
+    return frozenset(old_nets - retained_nets(state) - _nets_used_by_jobs(state) - experiment_nets(state).keys())
 
 
 def experiment_nets(state: ClusterState) -> dict[str, str]:
-    """The nets that running experiments need, each with its configuration."""
+    """Return the nets that running experiments need, each with its configuration."""
     designs = (experiment.plan.design for experiment in state.experiments.values() if experiment.is_running)
     return {net: design.game for design in designs for net in design.required_net_digests}
 
 
 def _pinned_nets_on_rented(state: ClusterState, node: str) -> Iterator[str | None]:
-    """The nets of a node's jobs and of experiments, and those that it has trained and the leader may not have."""
+    """Yield the nets of a node's jobs and of experiments, and those that it has trained and the leader may not have."""
     yield from experiment_nets(state)
     for job in state.jobs.on(node):
         yield from (*required_nets(job.task), state.learner(job.game).player)

@@ -21,9 +21,9 @@ from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, STATE_FI
 
 POLL_S = 60.0
 PASS_S = 600.0
-ENDED_RUNS_BYTES = 500_000_000  # of weights in the folders of ended trainings; one huge run leaves 1 GB
-LAST_RESORT_GB = 1.0  # above `node.disk_floor_gb`; by then old games and all other nets are deleted
-STALLED_S = 600.0  # without a new chunk, after which a download may be deleted
+ENDED_RUNS_BYTES = 500_000_000  # space for the weights of ended trainings; one huge run leaves 1 GB
+LAST_RESORT_GB = 1.0  # this close to `node.disk_floor_gb`, a rented machine also deletes the nets that lost a contest
+STALLED_S = 600.0  # a download may be deleted after this long without a new chunk
 NET_RETENTION = replace(GAME_RETENTION, name="net_retention", title="Deleting old nets")
 
 logger = logging.getLogger(__name__)
@@ -43,37 +43,40 @@ class NetRetention:
             await asyncio.to_thread(self.delete_unneeded)
 
     def delete_unneeded(self) -> int:
-        """Delete the oldest nets beyond the quota, and more if the disk is nearly full; return how many."""
+        """Delete the oldest nets beyond the quota, and more if the disk is nearly full, and return how many."""
         node = self._node
         self._delete_old_run_weights()
         if disk_shortage_bytes(node) > 0:
             self._delete_stalled_downloads()
-        held = self._list_deletable_nets()
+
+        net_sizes = self._list_deletable_nets()
         quota = int(node.settings.exchange.nets_gb * GB)
-        chosen = choose_evicted_nets(node.state, node.name, held, quota, disk_shortage_bytes(node))
-        if deleted := sum(map(self._registry.remove, chosen)):
+        evicted_nets = choose_evicted_nets(node.state, node.name, net_sizes, quota, disk_shortage_bytes(node))
+        deleted = sum(map(self._registry.remove, evicted_nets))
+        if deleted:
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
+
         if node.state.is_rented(node.name) and disk_shortage_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
             deleted += self._delete_losing_larger_nets()
         return deleted
 
     def _list_deletable_nets(self) -> dict[str, int]:
-        """The sizes of the nets that the registry can delete, oldest first."""
+        """Return the sizes of the nets that the registry can delete, oldest first."""
         versions = (net for game in self._node.state.learners for net in self._registry.versions(ConfigKey.parse(game)))
         ordered = sorted(versions, key=lambda net: net.registered_at)
         return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
 
     def _delete_losing_larger_nets(self) -> int:
-        """Delete the larger nets that lost a contest here; the next contest enlarges the current net again."""
-        idle = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
-        paths = [path for path in map(self._node.folder.rival, idle) if path.exists()]
+        """Delete the larger nets that lost a contest here. The next contest enlarges the current net again."""
+        idle_games = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
+        paths = [path for path in map(self._node.folder.rival, idle_games) if path.exists()]
         for path in paths:
             logger.warning("NET_RETENTION: the disk is nearly full; deleting %s", path)
             path.unlink(missing_ok=True)
         return len(paths)
 
     def _delete_old_run_weights(self) -> None:
-        """Delete the weights of all but the latest ended trainings; their losses and settings stay."""
+        """Delete the weights of all but the latest ended trainings. Their losses and settings stay."""
         folder = self._node.folder
         finished = self._node.state.jobs.finished
         runs = (folder.run(path.name) for path in folder.jobs.glob("*") if path.name in finished)

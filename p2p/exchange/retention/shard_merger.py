@@ -33,9 +33,9 @@ from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 POLL_S = 300.0
-AGE_S = 1800.0  # of shards that are merged; by then other nodes have copied them
+AGE_S = 1800.0  # shards are merged at this age, by which other nodes have copied them
 NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
-MERGE_S = 3600.0  # for all shards of a configuration
+MERGE_S = 3600.0  # timeout for merging all shards of a configuration
 READ_MAX = 100  # merged shards that are compared with their parts in one pass
 BAD_MERGES_MAX = 10_000  # merged shards that are remembered because they lack games
 MERGING = DutySpec(
@@ -69,32 +69,44 @@ class ShardMerger:
     async def _merge_old_shards(self) -> None:
         if self._files.policy.is_audited_guest(self._node.name):  # its shards are packed when written, and soon deleted
             return
-        mine = await self._files.table.list_shards()
-        before = self._node.clock() - AGE_S
+        local_refs = await self._files.table.list_shards()
+        cutoff_at = self._node.clock() - AGE_S
         alive = self._files.live_nodes().without_audited_guests
         holders = self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
-        merged = durable_merged_shards(mine, holders, alive, self._files.table.false_merges)
+        merged = durable_merged_shards(local_refs, holders, alive, self._files.table.false_merges)
         replaced = {stem for ref, _ in merged for stem in ref.parts}
-        for game in sorted({ref.game for ref in mine}):
-            own = [ref for ref in mine if ref.game == game and ref.own]
-            newest = max((ref.at for ref in own), default=0)
-            due = [ref for ref in own if not ref.parts and is_merge_due(ref.rows, ref.at, newest, before)]
-            count = sum(ref.stem not in replaced for ref in due)
-            has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
-            if has_enough and (written := await self._run_merge_process(game, before)) is not None:
-                self._left[game] = count - PARTS_MAX * written
+
+        for game in sorted({ref.game for ref in local_refs}):
+            own_refs = [ref for ref in local_refs if ref.game == game and ref.own]
+            newest = max((ref.at for ref in own_refs), default=0)
+            due_refs = [ref for ref in own_refs if not ref.parts and is_merge_due(ref.rows, ref.at, newest, cutoff_at)]
+            count = sum(ref.stem not in replaced for ref in due_refs)
+            has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own_refs) // NEW_PART)
+            if not has_enough:
+                continue
+            merged_count = await self._run_merge_process(game, cutoff_at)
+            if merged_count is not None:
+                self._left[game] = count - PARTS_MAX * merged_count
+
+        # A part may go once every training that was queued before its replacement has ended.
         now = self._node.clock()
         self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in replaced}
-        old = {
-            it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_active_training_at(it.game)
+        deletable = {
+            ref.stem: ref
+            for ref in local_refs
+            if self._replaced_at.get(ref.stem, inf) < self._oldest_active_training_at(ref.game)
         }
-        found = list[FileRef]()
-        for ref, nodes in [it for it in merged if not old.keys().isdisjoint(it[0].parts)][:READ_MAX]:
-            found += await self._find_parts_in_merged(ref, nodes, [old[stem] for stem in ref.parts if stem in old])
-        await asyncio.to_thread(self._files.table.delete, found)
+
+        # Delete only those parts whose games really are in the merged shard.
+        merges_to_check = [(ref, nodes) for ref, nodes in merged if not deletable.keys().isdisjoint(ref.parts)]
+        contained_parts = list[FileRef]()
+        for ref, nodes in merges_to_check[:READ_MAX]:
+            parts = [deletable[stem] for stem in ref.parts if stem in deletable]
+            contained_parts += await self._find_parts_in_merged(ref, nodes, parts)
+        await asyncio.to_thread(self._files.table.delete, contained_parts)
 
     def _oldest_active_training_at(self, game: str) -> float:
-        """When the oldest training that has not ended was queued; infinity if there is none."""
+        """Return when the oldest training that has not ended was queued, or infinity if there is none."""
         jobs = (*self._node.state.jobs.active_for_game(game, "training"), *self._node.jobs.training_jobs)
         return min((job.queued_at for job in jobs if job.game == game), default=inf)
 
@@ -102,29 +114,30 @@ class ShardMerger:
         self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]
     ) -> Sequence[FileRef]:
         """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
-        local = await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game)
-        paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
+        local_path = await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game)
+        paths = tuple(filter(None, (self._files.table.find_path(part.sha256) for part in parts)))
         try:
             path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
             response = await self._reader.query(ShardCheckRequest(shard=path, parts=paths))
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
-        if local is None:
+        if local_path is None:
             await asyncio.to_thread(self._files.table.delete, [merged])
-        found = [part for part in parts if part.stem in response.found]
-        if len(found) < len(parts):
+
+        contained_parts = [part for part in parts if part.stem in response.found]
+        if len(contained_parts) < len(parts):
             if len(self._files.table.false_merges) < BAD_MERGES_MAX:
                 self._files.table.false_merges.add(merged.sha256)
             logger.warning(
                 "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
                 "those shards: %s",
-                *(merged.stem, ", ".join(nodes), len(parts) - len(found), response.problem or "they differ"),
+                *(merged.stem, ", ".join(nodes), len(parts) - len(contained_parts), response.problem or "they differ"),
             )
-        return found
+        return contained_parts
 
     async def _run_merge_process(self, game: str, before: float) -> int | None:
-        """Merge a game's shards from before a time; return the number of merged shards, or None after a failure."""
+        """Merge a game's shards from before a time. Returns the number of merged shards, or None after a failure."""
         command = [*COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat()]
         process = await run_child_async(command, MERGE_S, is_worker=True)
         if process.returncode:

@@ -22,9 +22,9 @@ from ringrift_core.training.replay_window.window_size import replay_window_size
 POLL_S = 60.0
 POLL_TIMEOUT_S = 600.0
 GB = 1_000_000_000
-SPARE_GB = 3.0  # more than `node.disk_floor_gb`, below which the node would stop working
-FREED_GB = 2.0  # beyond that, so that not every pass deletes a few files
-WINDOWS = 2.0  # times the samples of the present window, which grows
+SPARE_GB = 3.0  # free space that is kept above `node.disk_floor_gb`, where the node would stop working
+FREED_GB = 2.0  # this much more is freed, so that not every pass deletes a few files
+WINDOWS = 2.0  # this many times the present replay window is kept, because the window grows
 DEADLINE_S = 1800.0
 GAME_RETENTION = DutySpec(
     "game_retention",
@@ -57,33 +57,37 @@ class ShardRetention:
             return
         if shortage <= 0:
             return
-        mine = await self._files.table.list_shards()
+
+        local_refs = await self._files.table.list_shards()
         listed = self._files.peers.holders_by_digest("shard")
-        elsewhere = {sha256 for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
+        elsewhere = {sha256 for sha256, holdings in listed.items() if not self._node.state.is_guest(holdings[0][0])}
         chosen = list[FileRef]()
-        missing = shortage + FREED_GB * GB
-        samples_made = {game: self._node.state.learner(game).total_data.rows for game in {it.game for it in mine}}
-        for ref in find_expired_shards(mine, elsewhere, samples_made):
-            if missing <= 0:
+        bytes_to_free = shortage + FREED_GB * GB
+        samples_made = {
+            game: self._node.state.learner(game).total_data.rows for game in {shard.game for shard in local_refs}
+        }
+        for ref in find_expired_shards(local_refs, elsewhere, samples_made):
+            if bytes_to_free <= 0:
                 break
             chosen.append(ref)
-            missing -= ref.size_bytes
-            until = self._files.table.deleted_until  # so that none is fetched back
-            until[ref.game] = max(ref.at, until.get(ref.game, 0))
+            bytes_to_free -= ref.size_bytes
+            deleted_until = self._files.table.deleted_until  # so that none is fetched back
+            deleted_until[ref.game] = max(ref.at, deleted_until.get(ref.game, 0))
+
         if chosen:
-            freed = await asyncio.to_thread(self._files.table.delete, chosen)
-            logger.info("SHARD_RETENTION: the disk is nearly full; deleted %.1f GB of old games", freed / GB)
-            if not freed:
+            freed_bytes = await asyncio.to_thread(self._files.table.delete, chosen)
+            logger.info("SHARD_RETENTION: the disk is nearly full; deleted %.1f GB of old games", freed_bytes / GB)
+            if not freed_bytes:
                 self._duty.record_failure("the disk is nearly full, and no old shard could be deleted")
 
     async def _evict_shards_as_guest(self, shortage: int) -> None:
         table = self._files.table
         state = self._node.state
         # A training may have fetched shards that its window does not name yet.
-        training = {job.game for job in self._node.jobs.training_jobs}
-        mine = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
-        starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in mine}}
-        unused = [it for it in mine if it.game not in training or it.at < starts[it.game]]
+        games_in_training = {job.game for job in self._node.jobs.training_jobs}
+        local_refs = [ref for ref in await table.list_shards() if not ref.own or ref.stem in table.announced]
+        starts = {game: replay_window_start(state, game, self._node.name) for game in {ref.game for ref in local_refs}}
+        unused = [ref for ref in local_refs if ref.game not in games_in_training or ref.at < starts[ref.game]]
         chosen = choose_guest_evictions(unused, starts, shortage)
         await asyncio.to_thread(table.delete, chosen)
         if recent := sum(ref.at >= starts[ref.game] for ref in chosen):
@@ -91,12 +95,13 @@ class ShardRetention:
 
 
 def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:
-    """The shards that an audited guest deletes to free `shortage` bytes; `starts`: of the windows, by configuration.
+    """Choose the shards that an audited guest deletes. `starts` has the start of each game's replay window.
 
-    These are all from before the window, then the oldest copies. Its own shards in the window always stay.
+    All shards from before the window go, and then the oldest copies until `shortage` bytes are freed. The guest's own
+    shards in the window always stay.
     """
     chosen = list[FileRef]()
-    for ref in sorted(mine, key=lambda it: (it.at >= starts[it.game], it.at)):
+    for ref in sorted(mine, key=lambda shard: (shard.at >= starts[shard.game], shard.at)):
         if ref.at < starts[ref.game] or (shortage > 0 and not ref.own):
             chosen.append(ref)
             shortage -= ref.size_bytes
@@ -104,23 +109,24 @@ def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float],
 
 
 def disk_shortage_bytes(node: LocalNode) -> int:
-    """By how much the free space on a node's disk is too small; if that is positive, old files are deleted."""
+    """Return how many bytes a node must free on its disk. The result is negative if it has space to spare."""
     return int((node.settings.node.disk_floor_gb + SPARE_GB) * GB) - shutil.disk_usage(node.folder.root).free
 
 
 def find_expired_shards(
     mine: Iterable[FileRef], elsewhere: Collection[str], samples_made: Mapping[str, int]
 ) -> list[FileRef]:
-    """The shards that are older than any window of a training, in the order in which to delete them.
+    """Return the shards that are older than any training's window, in the order in which to delete them.
 
-    `elsewhere`: digests that other nodes hold; `samples_made`: by configuration, by the whole cluster.
+    `elsewhere` has the digests that other nodes hold. `samples_made` has the cluster's total for each configuration.
     """
-    left = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
-    newest_first = sorted(mine, key=lambda it: it.newest_first_key)
-    old = list[FileRef]()
+    samples_to_keep = {game: WINDOWS * replay_window_size(samples) for game, samples in samples_made.items()}
+    newest_first = sorted(mine, key=lambda shard: shard.newest_first_key)
+    expired_refs = list[FileRef]()
     merged = {stem for ref in newest_first for stem in ref.parts}
     for ref in newest_first:
-        if left[ref.game] <= 0:
-            old.append(ref)
-        left[ref.game] -= 0 if ref.stem in merged else ref.rows
-    return sorted(old, key=lambda it: (it.sha256 not in elsewhere, it.at))
+        if samples_to_keep[ref.game] <= 0:
+            expired_refs.append(ref)
+        if ref.stem not in merged:  # the samples of a part count with its merged shard
+            samples_to_keep[ref.game] -= ref.rows
+    return sorted(expired_refs, key=lambda shard: (shard.sha256 not in elsewhere, shard.at))

@@ -53,13 +53,14 @@ class UploadSpeedMeter:
         self._measured: deque[int] = deque(maxlen=MEASUREMENTS_MAX)
 
     def record_transfer(self, size_bytes: int, writing_s: float) -> None:
-        """Record a transfer; `writing_s` is the time for which the connection took no more data."""
+        """Record a transfer. `writing_s` is the time for which the connection took no more data."""
         if size_bytes >= MEASURED_BYTES_MIN:
-            self._measured.append(max(1, min(MBIT_MAX, int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6)))))
+            mbit_s = int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6))
+            self._measured.append(max(1, min(MBIT_MAX, mbit_s)))
 
     @property
     def peak_mbit_s(self) -> int:
-        """Megabits per second."""
+        """The fastest recent upload speed, in megabits per second."""
         return max(self._measured, default=DEFAULT_MBIT)
 
 

@@ -16,7 +16,7 @@ from time import monotonic
 from aiohttp import web
 
 from managers.cluster.download_reports import PendingNetDownload, Receipts
-from managers.files.file_ref import KINDS, FileKind
+from managers.files.file_ref import KINDS, FileKind, FileRef
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.manifests import (
     CHUNK_BYTES_MIN,
@@ -36,7 +36,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 HEADER_CHARS_MAX = 100
 RANGE = re.compile(r"bytes=[ \t]*(\d{0,18})-(\d{0,18})[ \t]*", re.ASCII)
-PIECE_BYTES = 1 << 18  # per read
+PIECE_BYTES = 1 << 18  # size of one read from the disk
 PREFER_WAIT = re.compile(r"\s*wait=(\d{1,3})\s*", re.ASCII)
 WAIT_MAX_S = 10
 NOT_HERE_YET = "not_here_yet"  # error code: the chunk is still being fetched
@@ -55,28 +55,31 @@ def blob_handlers(
     speed: UploadSpeedMeter,
     get_receipts: Callable[[], Receipts] = dict,
 ) -> Handlers:
-    """Return the handlers; `champions` returns the digests of the verified canonical files here, by configuration.
+    """Build the handlers that serve this node's manifest, chunk lists and blobs.
 
-    `awaited` returns the champions that are not installed here yet, by digest.
-    `withdrawn` returns the guests whose games are not used.
-    `incoming` has the files that this node is fetching; `speed` learns how fast it sends.
+    The callables supply the manifest's fields of the same names (see `ManifestPage`). `incoming` has the files that
+    this node is still fetching, and `speed` records how fast it sends.
     """
 
     async def manifest(request: web.Request) -> web.Response:
-        kind, game = _parse_kind(get_query_param(request, "kind")), _parse_game(get_query_param(request, "game"))
+        kind = _parse_kind(get_query_param(request, "kind"))
+        game = _parse_game(get_query_param(request, "game"))
         contents = await catalogue.current_snapshot()
-        refs, cursor = contents.filter_refs(kind, game), get_query_param(request, "cursor")
+        refs = contents.filter_refs(kind, game)
+        cursor = get_query_param(request, "cursor")
         unchanged = request.query.get("unless") == contents.root
         change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
-        try:
-            page, more = ((), None) if unchanged else (change.new, None) if change else paginate_refs(refs, cursor)
-        except ValueError:
-            raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+        if unchanged or change:
+            page = change.new if change else ()
+            next_cursor = None
+        else:
+            page, next_cursor = _read_page(refs, cursor)
+
         response = ManifestPage(
             root=contents.root,
             total=len(refs),
             refs=page,
-            next=more,
+            next=next_cursor,
             champions=dict(champions()),
             awaited=dict(awaited()),
             withdrawn=dict(withdrawn()),
@@ -86,18 +89,11 @@ def blob_handlers(
         )
         return raw_json_response(await asyncio.to_thread(response.model_dump_json))
 
-    async def chunks(request: web.Request) -> web.Response:
-        await catalogue.current_snapshot()
-        sha256, chunk_bytes = parse_path_digest(request), _parse_chunk_bytes(request)
-        found = await asyncio.to_thread(catalogue.read_chunk_digests, sha256, chunk_bytes)
-        if found is None:
-            raise _blob_not_found_error(request)
-        chunk_list = ChunkDigestList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes)
-        return raw_json_response(chunk_list.model_dump_json())
-
     async def blob(request: web.Request) -> web.StreamResponse:
-        sha256, wait_s = parse_path_digest(request), _parse_prefer_wait_s(request)
-        if wait_s and (file := incoming.get(sha256)) is not None:
+        sha256 = parse_path_digest(request)
+        wait_s = _parse_prefer_wait_s(request)
+        file = incoming.get(sha256)
+        if wait_s and file is not None:
             return await _stream_partial_download(request, file, wait_s, speed)
         await catalogue.current_snapshot()
         path = await asyncio.to_thread(catalogue.find_path, sha256)
@@ -105,7 +101,27 @@ def blob_handlers(
             raise _blob_not_found_error(request)
         return await send_file(request, path, sha256, speed)
 
+    chunks = partial(_send_chunk_list, catalogue=catalogue)
     return {"GET /manifest": manifest, "GET /blobs/{sha256}": blob, "GET /blobs/{sha256}/chunks": chunks}
+
+
+def _read_page(refs: tuple[FileRef, ...], cursor: str | None) -> tuple[tuple[FileRef, ...], str | None]:
+    try:
+        return paginate_refs(refs, cursor)
+    except ValueError:
+        raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+
+
+async def _send_chunk_list(request: web.Request, catalogue: FileCatalogue) -> web.Response:
+    await catalogue.current_snapshot()
+    sha256 = parse_path_digest(request)
+    chunk_bytes = _parse_chunk_bytes(request)
+    size_and_digests = await asyncio.to_thread(catalogue.read_chunk_digests, sha256, chunk_bytes)
+    if size_and_digests is None:
+        raise _blob_not_found_error(request)
+    size_bytes, digests = size_and_digests
+    chunk_list = ChunkDigestList(size_bytes=size_bytes, chunks=digests, chunk_bytes=chunk_bytes)
+    return raw_json_response(chunk_list.model_dump_json())
 
 
 async def send_file(
@@ -128,6 +144,7 @@ async def send_file(
             requested = parse_range_header(request.headers.get("Range"), size)
         except UnsatisfiableRangeError:
             return web.Response(status=416, headers={**headers, "Content-Range": f"bytes */{size}"})
+
         part = range(size) if requested is None else requested
         if requested is not None:
             headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
@@ -144,14 +161,16 @@ async def send_file(
 
 
 def parse_range_header(header: str | None, size: int) -> range | None:
-    """Return the requested bytes, at least one, or None for the whole file; UnsatisfiableRangeError if it has none.
+    """Return the bytes that a Range header requests, or None for the whole file.
+
+    Raises UnsatisfiableRangeError if the file has none of those bytes.
 
     An invalid header, and one with several ranges, are ignored, as RFC 9110, 14.2 allows.
     """
-    found = None if header is None or len(header) > HEADER_CHARS_MAX else RANGE.fullmatch(header)
-    if found is None or not (found[1] or found[2]):
+    match = None if header is None or len(header) > HEADER_CHARS_MAX else RANGE.fullmatch(header)
+    if match is None or not (match[1] or match[2]):
         return None
-    first, last = found[1], found[2]
+    first, last = match.groups()
     if not first:  # the last bytes, as many as `last` says
         if int(last) == 0 or size == 0:
             raise UnsatisfiableRangeError
@@ -170,7 +189,8 @@ async def _stream_partial_download(
 
     The response ends early when a chunk does not come in `wait_s`.
     """
-    size, chunk_bytes = file.content.size_bytes, file.content.chunk_bytes
+    size = file.content.size_bytes
+    chunk_bytes = file.content.chunk_bytes
     try:
         part = parse_range_header(request.headers.get("Range"), size)
     except UnsatisfiableRangeError:
@@ -181,20 +201,24 @@ async def _stream_partial_download(
     try:
         if not await file.wait_for_chunk(part.start // chunk_bytes, wait_s):
             raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
+
         response = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
         response.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
         read = _negotiate_encoding(request, response)
         response.enable_chunked_encoding()
         await response.prepare(request)
-        sent, writing_s = 0, 0.0
+
+        sent_bytes = 0
+        writing_s = 0.0
         for start in range(part.start, part.stop, chunk_bytes):
             if not await file.wait_for_chunk(start // chunk_bytes, wait_s):
                 break
             chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
             started = monotonic()
             await response.write(chunk)
-            sent, writing_s = sent + len(chunk), writing_s + monotonic() - started
-        speed.record_transfer(sent, writing_s)
+            sent_bytes += len(chunk)
+            writing_s += monotonic() - started
+        speed.record_transfer(sent_bytes, writing_s)
         await response.write_eof()
         return response
     finally:
@@ -202,7 +226,7 @@ async def _stream_partial_download(
 
 
 def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> Callable[[int, int, int], bytes]:
-    """Set the encoding of a response; return a function like `os.pread` that reads in that encoding."""
+    """Set the encoding of a response, and return a function like `os.pread` that reads in that encoding."""
     is_encoded = request.headers.get("Accept-Encoding") == ENCODING
     if is_encoded:
         response.headers.update({"Content-Encoding": ENCODING, "Vary": "Accept-Encoding"})
@@ -219,21 +243,23 @@ def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> C
 async def _stream_range(
     response: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: UploadSpeedMeter
 ) -> None:
-    sent, writing_s = 0, 0.0
-    for at in part[::PIECE_BYTES]:
-        piece = await asyncio.to_thread(read, min(PIECE_BYTES, part.stop - at), at)
+    sent_bytes = 0
+    writing_s = 0.0
+    for offset in part[::PIECE_BYTES]:
+        piece = await asyncio.to_thread(read, min(PIECE_BYTES, part.stop - offset), offset)
         if not piece:  # the file has become shorter
             response.force_close()
             return
         started = monotonic()
         await response.write(piece)
-        sent, writing_s = sent + len(piece), writing_s + monotonic() - started
-    speed.record_transfer(sent, writing_s)
+        sent_bytes += len(piece)
+        writing_s += monotonic() - started
+    speed.record_transfer(sent_bytes, writing_s)
     await response.write_eof()
 
 
 def parse_path_digest(request: web.Request) -> str:
-    """Return the digest in the path of a request; RequestError if it is none."""
+    """Return the digest in a request's path. Raises RequestError if it is malformed."""
     sha256 = request.match_info["sha256"]
     if len(sha256) != 64 or not set(sha256) <= set("0123456789abcdef"):
         raise RequestError("a blob is identified by its SHA-256: 64 lowercase hex digits")
@@ -248,9 +274,9 @@ def _parse_chunk_bytes(request: web.Request) -> int:
 
 
 def _parse_prefer_wait_s(request: web.Request) -> int:
-    """Return how long the client waits for a chunk; 0 if it does not."""
-    found = PREFER_WAIT.fullmatch(request.headers.get("Prefer", "")[:20])
-    return 0 if found is None else min(WAIT_MAX_S, int(found[1]))
+    """Return how long the client waits for a chunk, or 0 if it does not."""
+    match = PREFER_WAIT.fullmatch(request.headers.get("Prefer", "")[:20])
+    return 0 if match is None else min(WAIT_MAX_S, int(match[1]))
 
 
 def _blob_not_found_error(request: web.Request) -> RequestError:
@@ -258,10 +284,10 @@ def _blob_not_found_error(request: web.Request) -> RequestError:
 
 
 def _parse_kind(text: str | None) -> FileKind | None:
-    found = next((kind for kind in KINDS if kind == (text or "").lower()), None)
-    if text is not None and found is None:
+    parsed_kind = next((kind for kind in KINDS if kind == (text or "").lower()), None)
+    if text is not None and parsed_kind is None:
         raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")
-    return found
+    return parsed_kind
 
 
 def _parse_game(text: str | None) -> str | None:

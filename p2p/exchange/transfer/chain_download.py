@@ -8,19 +8,28 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from p2p.exchange.transfer import parallel_download as download
 from p2p.exchange.transfer.bandwidth import TransferSlots
 from p2p.exchange.transfer.blob_server import NOT_HERE_YET
+from p2p.exchange.transfer.parallel_download import (
+    BYTE_PLANES,
+    BadChunkError,
+    DownloadTimeouts,
+    no_throttle,
+    verify_and_store_chunks,
+)
 from p2p.exchange.transfer.partial_downloads import ActiveDownload
 from p2p.exchange.transfer.weight_compression import InvalidFrameError
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 
-WAIT_S = 5  # for a node that does not have the next chunk yet, before a parent is requested again
-EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is replaced within five seconds
-STARVED_S = 30.0  # without any new chunk, before the file is fetched in the ordinary way
+WAIT_S = 5  # how long to wait for a parent that lacks the next chunk, before requesting a parent again
+# The ephemeral strategy has shorter limits, so that a vanished parent is replaced within five seconds.
+EPHEMERAL_WAIT_S = 1
+EPHEMERAL_SILENCE_S = 3.0
+STARVED_S = 30.0  # after this long without a new chunk, the file is fetched from its holders instead
 
 logger = logging.getLogger(__name__)
-RequestParent = Callable[[Sequence[str]], Awaitable[str | None]]  # from the nodes that failed to the one to fetch from
+# Takes the nodes that have failed, and returns the node to fetch from
+RequestParent = Callable[[Sequence[str]], Awaitable[str | None]]
 
 
 class RelayChainDownload:
@@ -30,13 +39,13 @@ class RelayChainDownload:
         self,
         calls: SignedClient,
         incoming: ActiveDownload,
-        limits: download.DownloadTimeouts,
+        limits: DownloadTimeouts,
         request_parent: RequestParent,
         slots: TransferSlots,
         *,
         is_ephemeral: bool,
     ) -> None:
-        """It takes none of the `slots`, but their transfers give way while the parent sends."""
+        """Prepare a download. It takes none of the `slots`, but their transfers give way while the parent sends."""
         self._slots = slots
         self._calls = calls
         self._sha256 = incoming.file.sha256
@@ -49,29 +58,32 @@ class RelayChainDownload:
         self._chunk_at = 0.0
 
     async def run(self) -> None:
-        """Fetch what is missing, until the plan ends or chunks stop arriving; StorageError if the disk fails."""
+        """Fetch what is missing, until the plan ends or chunks stop arriving. Raises StorageError if the disk fails."""
         lost: list[str] = []
         self._chunk_at = self._now()
-        while (run := self._next_missing_chunks()) and self._now() - self._chunk_at < STARVED_S:
+        while self._now() - self._chunk_at < STARVED_S:
+            run = self._next_missing_chunks()
+            if run is None:
+                break
             parent = await self._request_parent(lost)
             if parent is None:
                 break
             try:
                 await self._fetch_from_parent(parent, run)
-            except (CallError, InvalidFrameError, download.BadChunkError, TimeoutError) as error:
+            except (CallError, InvalidFrameError, BadChunkError, TimeoutError) as error:
                 if not (isinstance(error, CallRefusedError) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
                     lost.append(parent)
 
     def _next_missing_chunks(self) -> range | None:
-        """Return the first missing chunks, as many as follow each other; None when all are here."""
-        here = self._incoming.received
+        """Return the first run of consecutive missing chunks, or None if all chunks are here."""
+        received = self._incoming.received
         count = len(self._incoming.content.chunks)
-        first = next((index for index in range(count) if index not in here), None)
+        first = next((index for index in range(count) if index not in received), None)
         if first is None:
             return None
-        return range(first, next((index for index in range(first, count) if index in here), count))
+        return range(first, next((index for index in range(first, count) if index in received), count))
 
     async def _fetch_from_parent(self, parent: str, run: range) -> None:
         """Fetch the first chunks of a run, or all, and store each as soon as it is complete."""
@@ -88,14 +100,12 @@ class RelayChainDownload:
                 timeout_s=self._limits.range_timeout_s(stop - first),
                 silence_s=self._silence_s,
                 wait_s=self._wait_s,
-                encoding=download.BYTE_PLANES,
+                encoding=BYTE_PLANES,
             ) as parts,
         ):
             deadline.reschedule(None)
             with self._slots.hold_back_less_urgent("net"):
-                async for _ in download.verify_and_store_chunks(
-                    parent, parts, run.start, self._incoming, download.no_throttle
-                ):
+                async for _ in verify_and_store_chunks(parent, parts, run.start, self._incoming, no_throttle):
                     self._chunk_at = self._now()
 
     def _now(self) -> float:

@@ -32,10 +32,10 @@ PLANS_MAX = 256  # the least recently used ones are forgotten
 class ChainParentRequest(BasePeerMessage):
     """A request for the node from which to fetch a file."""
 
-    chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # of the file
+    chunks: Annotated[int, Field(ge=1, le=CHUNKS_MAX)]  # how many chunks the file has
     sources: Annotated[tuple[Name, ...], Field(min_length=1, max_length=SOURCES_MAX)]  # nodes that have all of it
     lost: Annotated[tuple[Name, ...], Field(max_length=LOST_MAX)] = ()  # nodes that did not send what they should
-    mbit: Annotated[int, Field(ge=0, le=1 << 30)] = DEFAULT_MBIT  # at which it can send
+    mbit: Annotated[int, Field(ge=0, le=1 << 30)] = DEFAULT_MBIT  # the speed at which the requesting node can send
     is_ephemeral: bool = False
 
 
@@ -71,7 +71,7 @@ class RelayChainPlanner:
     async def request_parent(
         self, sha256: str, sources: Sequence[str], chunks: int, lost: Sequence[str], *, is_ephemeral: bool = False
     ) -> str | None:
-        """Return the node from which to fetch a file; None if nobody has a plan for it."""
+        """Return the node from which to fetch a file, or None if nobody has a plan for it."""
         request = ChainParentRequest(
             chunks=chunks,
             sources=tuple(sources[:SOURCES_MAX]),
@@ -79,6 +79,7 @@ class RelayChainPlanner:
             mbit=self._speed.peak_mbit_s,
             is_ephemeral=is_ephemeral,
         )
+
         leadership = self._state().roles.get(LEADER)
         for planner in dict.fromkeys([*([leadership.node] if leadership else []), *sources]):
             if planner == self._node:

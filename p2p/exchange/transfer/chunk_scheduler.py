@@ -9,10 +9,13 @@ from collections.abc import Collection
 
 
 class ChunkRequestScheduler:
-    """The chunks 0 to count - 1 of a file, without those that are here already."""
+    """Hands out the chunks of a file that are not here yet."""
 
     def __init__(self, count: int, have: Collection[int], run_max: int) -> None:
-        """`run_max` is the largest number of chunks in one request."""
+        """Schedule `count` chunks, except those in `have`.
+
+        `run_max` is the largest number of chunks in one request.
+        """
         self._free = [index for index in range(count) if index not in have]
         self._missing = set(self._free)
         self._run_max = run_max
@@ -29,8 +32,9 @@ class ChunkRequestScheduler:
         return len(self._missing)
 
     def assign_chunks(self, holder: str, holders: int) -> range | None:
-        """Return the next run for one of `holders` holders; None while there is nothing for it."""
-        share = max(1, min(self._run_max, -(-len(self._free) // max(1, holders))))
+        """Return the next run of chunks for a holder, or None if there is none now. `holders` is their number."""
+        even_share = -(-len(self._free) // max(1, holders))  # rounded up
+        share = max(1, min(self._run_max, even_share))
         run = _first_consecutive(self._free, share) or self._pick_hedged_chunks(holder)
         if run is None:
             return None
@@ -47,31 +51,31 @@ class ChunkRequestScheduler:
 
     def requeue_undelivered(self, holder: str) -> None:
         """Take back what a holder has not delivered, so that it can be requested from others."""
-        left = self._requested.pop(holder, [])
+        undelivered = self._requested.pop(holder, [])
         elsewhere = {index for requested in self._requested.values() for index in requested}
-        self._free = sorted({*self._free, *(index for index in left if index not in elsewhere)} & self._missing)
+        self._free = sorted({*self._free, *(index for index in undelivered if index not in elsewhere)} & self._missing)
 
     def _pick_hedged_chunks(self, holder: str) -> range | None:
         """Return the last part of what the busiest other holder has not delivered, unless it is hedged already."""
         pending = [index for requested in self._requested.values() for index in requested]
-        for other, requested in sorted(self._requested.items(), key=lambda it: -len(it[1])):
-            once = [index for index in requested if pending.count(index) == 1]
-            if other != holder and once:
-                return _last_consecutive(once, max(1, len(once) // 2))
+        for other, requested in sorted(self._requested.items(), key=lambda entry: -len(entry[1])):
+            unhedged = [index for index in requested if pending.count(index) == 1]
+            if other != holder and unhedged:
+                return _last_consecutive(unhedged, max(1, len(unhedged) // 2))
         return None
 
 
 def _first_consecutive(indices: list[int], limit: int) -> range | None:
     if not indices:
         return None
-    stop = 1
-    while stop < min(limit, len(indices)) and indices[stop] == indices[0] + stop:
-        stop += 1
-    return range(indices[0], indices[0] + stop)
+    length = 1
+    while length < min(limit, len(indices)) and indices[length] == indices[0] + length:
+        length += 1
+    return range(indices[0], indices[0] + length)
 
 
 def _last_consecutive(indices: list[int], limit: int) -> range:
-    start = 1
-    while start < min(limit, len(indices)) and indices[-1 - start] == indices[-1] - start:
-        start += 1
-    return range(indices[-1] - start + 1, indices[-1] + 1)
+    length = 1
+    while length < min(limit, len(indices)) and indices[-1 - length] == indices[-1] - length:
+        length += 1
+    return range(indices[-1] - length + 1, indices[-1] + 1)

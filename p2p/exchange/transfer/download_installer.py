@@ -20,8 +20,8 @@ from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX, STEM_DIGITS, 
 from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
 from ringrift_core.training.run_files.migration_archive import read_archive_header
 
-RUN_COPY = ".zip"  # suffix
-AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
+RUN_COPY = ".zip"  # the suffix of a copy of a training run
+AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.register
 # Reads a shard and its manifest before they are put in place; FetchError when it must not be kept.
 ShardValidator = Callable[[Path, bytes], Awaitable[None]]
 
@@ -42,9 +42,10 @@ class DownloadInstaller:
         manifest: bytes | None,
         validate: ShardValidator | None = None,
     ) -> Path:
-        """Check a file, move it into place and return its path; `manifest` is the manifest of a shard.
+        """Check a file, move it into place and return its path.
 
-        FetchError when the file is invalid for its kind, StorageError when the disk fails.
+        `manifest` is the manifest of a shard. Raises FetchError when the file is invalid for its kind, and StorageError
+        when the disk fails.
         """
         if kind == "net":
             return await self._install_net(file, sha256, game)
@@ -100,13 +101,14 @@ class DownloadInstaller:
             write_atomic(target.with_suffix(MANIFEST_SUFFIX), manifest)  # last: the manifest completes a shard
             fsync_folder(target.parent)
             return target
+
         staged = self._folder.incoming / target.name  # the file is checked under its final name
         file.move_to(staged)
         try:
             with _as_fetch_errors(sha256, kind):
-                found = _read_file_game_key(staged, kind)
-                if found != game:
-                    raise StorageError(f"it belongs to {found}")
+                actual_game = _read_file_game_key(staged, kind)
+                if actual_game != game:
+                    raise StorageError(f"it belongs to {actual_game}")
             make_folder(target.parent)
             move_atomic(staged, target)
         finally:
@@ -115,7 +117,7 @@ class DownloadInstaller:
 
 
 def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:
-    """Return the path of a file, present or not; a shard that was made here keeps its own path."""
+    """Return the path of a file, present or not. A shard that was made here keeps its own path."""
     stem = sha256[:STEM_DIGITS]
     match kind:
         case "net":
@@ -135,7 +137,7 @@ def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str)
 
 
 def _read_file_game_key(path: Path, kind: FileKind) -> str:
-    """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
+    """Return the configuration of a file that is neither a net nor a shard. Raises StorageError if it is invalid."""
     match kind:
         case "run":
             return read_archive_header(path).game
@@ -146,7 +148,7 @@ def _read_file_game_key(path: Path, kind: FileKind) -> str:
 
 
 def find_local_file(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
-    """Return the path of a file; None when it is missing or incomplete."""
+    """Return the path of a file, or None when it is missing or incomplete."""
     path = destination_path(folder, sha256, kind, game)
     complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST_SUFFIX).exists())
     return path if complete else None

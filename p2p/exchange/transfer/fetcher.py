@@ -49,14 +49,14 @@ from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.selfplay.shard_manifest import MANIFEST_BYTES_MAX
 
 FETCHES_MAX = 4
-SHARD_FETCHES_MAX = 32  # besides those: shards are small, so round trips limit their rate
-HOLDERS_MAX = 8  # queried for the chunk list of a file
+SHARD_FETCHES_MAX = 32  # shards have their own slots; they are small, so round trips limit their rate
+HOLDERS_MAX = 8  # how many holders are asked for the chunk list of a file
 LIST_BYTES_MAX = 70 * CHUNKS_MAX + 1000
-LIST_S = 30.0  # for a list of chunks: the holder may have to read the file first
-# For further chunk lists once one has arrived, and for a manifest before the next holder is queried too.
+LIST_S = 30.0  # timeout for a chunk list; the holder may have to read the file first
+# How long to wait for further chunk lists once one has arrived, and for a manifest before asking the next holder too.
 OTHERS_S = 2.0
-SMALL_S = 20.0  # for a file of one chunk
-RECEIPTS_MAX = 2048  # of the latest nets; most never become champion
+SMALL_S = 20.0  # timeout for a file of one chunk
+RECEIPTS_MAX = 2048  # receipts are kept for this many of the latest nets; most never become champion
 HOLDER_LIMITS = DownloadTimeouts()
 
 logger = logging.getLogger(__name__)
@@ -68,8 +68,8 @@ class _FetchRequest:
     kind: FileKind
     game: str
     ref: FileRef | None  # what another node has reported about it
-    validate: download_installer.ShardValidator | None  # of a shard that must be read first
-    strategy: SyncStrategyName  # of a net
+    validate: download_installer.ShardValidator | None  # checks a shard before it is installed
+    strategy: SyncStrategyName  # applies only to nets
 
     def __str__(self) -> str:
         return f"{self.kind} {self.sha256[:16]} of {self.game}"
@@ -86,7 +86,10 @@ class FileFetcher:
         limits: DownloadTimeouts = HOLDER_LIMITS,
         plans: RelayChainPlanner | None = None,
     ) -> None:
-        """`admit` registers a net that has been downloaded. Without `plans`, every file comes from its holders."""
+        """Create a fetcher.
+
+        `admit` registers a net that has been downloaded. Without `plans`, every file comes from its holders.
+        """
         self._calls = calls
         self._catalogue = catalogue
         self._folder = catalogue.folder
@@ -111,65 +114,79 @@ class FileFetcher:
         *,
         strategy: SyncStrategyName = "hybrid",
     ) -> Path:
-        """Return the path of a file, fetching it if it is not here; `ref` is what other nodes report about it.
+        """Return the path of a file, fetching it if it is not here.
 
-        A shard is kept only if `read` accepts it.
-        FetchError when no holder has it or what they send is invalid; StorageError when the disk fails.
+        `ref` is what other nodes report about it. A shard is kept only if `read` accepts it. Raises FetchError when no
+        holder has it or what they send is invalid, and StorageError when the disk fails.
         """
         async with self._locks.setdefault(sha256, asyncio.Lock()):
-            known = await asyncio.to_thread(download_installer.find_local_file, self._folder, sha256, kind, game)
-            if known is not None:
-                return known
-            wanted = _FetchRequest(sha256, kind, game, ref, read, strategy)
-            return await self._download_and_install(wanted, holders, throttle)
+            local_path = await asyncio.to_thread(download_installer.find_local_file, self._folder, sha256, kind, game)
+            if local_path is not None:
+                return local_path
+            request = _FetchRequest(sha256, kind, game, ref, read, strategy)
+            return await self._download_and_install(request, holders, throttle)
 
-    async def _download_and_install(self, wanted: _FetchRequest, holders: Sequence[str], throttle: Throttle) -> Path:
-        sha256 = wanted.sha256
-        kind = wanted.kind
-        game = wanted.game
+    async def _download_and_install(self, request: _FetchRequest, holders: Sequence[str], throttle: Throttle) -> Path:
+        sha256 = request.sha256
+        kind = request.kind
+        game = request.game
         if not holders:
-            raise FetchError(f"{wanted}: no reachable node has it")
+            raise FetchError(f"{request}: no reachable node has it")
+
         slots = self._slots
         manifest = None
         if kind == "shard":
             slots = self._shard_slots
             async with slots.acquire(kind):
-                manifest = await self._fetch_shard_manifest(wanted, holders)
+                manifest = await self._fetch_shard_manifest(request, holders)
+
+        # Holders may disagree about the file's chunks. Try one group after another until the whole digest matches.
         problems: dict[str, str] = {}  # what was wrong, by holder
-        async for content, group in self._group_holders_by_chunks(wanted, holders, problems):
+        async for content, group in self._group_holders_by_chunks(request, holders, problems):
             folder = self._folder.incoming_nets if kind == "net" else self._folder.incoming
             file = PartialFile(folder, sha256, content)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
-                if kind == "net" and self._plans is not None and wanted.strategy != "broadcast":
-                    limits = self._limits
-                    ephemeral = wanted.strategy == "ephemeral"
-                    plans = self._plans
-                    chunks = len(content.chunks)
-                    parent = partial(plans.request_parent, sha256, group, chunks, is_ephemeral=ephemeral)
-                    chain = RelayChainDownload(self._calls, incoming, limits, parent, slots, is_ephemeral=ephemeral)
-                    await chain.run()
+                if kind == "net" and request.strategy != "broadcast":
+                    await self._download_through_chain(request, incoming, group)
                 download = ParallelDownload(self._calls, incoming, self._limits, self._build_throttle(kind, throttle))
-                if not (complete := incoming.received_fraction == 1):
+                complete = incoming.received_fraction == 1
+                if not complete:
                     async with slots.acquire(kind):
                         complete = await download.run(group)
                 problems |= download.failed
+
                 if complete and await asyncio.to_thread(file.verify_or_delete):
                     if kind == "net":
                         self._catalogue.cache_verified_chunks(sha256, content)
-                        self._record_download_sources(wanted, incoming)
-                    if kind == "shard" and wanted.ref is not None:
-                        await asyncio.to_thread(self._catalogue.shards.guests.record_uncounted_copy, wanted.ref)
-                    return await self._installer.install(file, sha256, kind, game, manifest, wanted.validate)
+                        self._record_download_sources(request, incoming)
+                    if kind == "shard" and request.ref is not None:
+                        await asyncio.to_thread(self._catalogue.shards.guests.record_uncounted_copy, request.ref)
+                    return await self._installer.install(file, sha256, kind, game, manifest, request.validate)
             for holder in group if complete else ():
                 problems[holder] = "it reports chunk digests that do not match the file"
                 logger.warning("blob %s: no longer asking %s: %s", sha256[:16], holder, problems[holder])
-        reasons = "; ".join(dict.fromkeys(problems.values()))
-        raise FetchError(f"{wanted} cannot be fetched: {reasons}")
 
-    def _record_download_sources(self, wanted: _FetchRequest, incoming: ActiveDownload) -> None:
+        reasons = "; ".join(dict.fromkeys(problems.values()))
+        raise FetchError(f"{request} cannot be fetched: {reasons}")
+
+    async def _download_through_chain(
+        self, request: _FetchRequest, incoming: ActiveDownload, sources: Sequence[str]
+    ) -> None:
+        """Get as many chunks of a net as possible from other nodes that are fetching it too."""
+        if self._plans is None:
+            return
+        is_ephemeral = request.strategy == "ephemeral"
+        chunks = len(incoming.content.chunks)
+        request_parent = partial(self._plans.request_parent, request.sha256, sources, chunks, is_ephemeral=is_ephemeral)
+        chain = RelayChainDownload(
+            self._calls, incoming, self._limits, request_parent, self._slots, is_ephemeral=is_ephemeral
+        )
+        await chain.run()
+
+    def _record_download_sources(self, request: _FetchRequest, incoming: ActiveDownload) -> None:
         bytes_from = dict(incoming.bytes_from.most_common(SENDERS_MAX))
-        receipt = NetDownloadReceipt(strategy=wanted.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
-        self.receipts = append_bounded(self.receipts, wanted.sha256, receipt, RECEIPTS_MAX)
+        receipt = NetDownloadReceipt(strategy=request.strategy, at=round(wall_time(), 2), bytes_from=bytes_from)
+        self.receipts = append_bounded(self.receipts, request.sha256, receipt, RECEIPTS_MAX)
 
     def _build_throttle(self, kind: FileKind, throttle: Throttle) -> Throttle:
         """Return a throttle that also gives way to more urgent files."""
@@ -181,49 +198,55 @@ class FileFetcher:
         return pace
 
     async def _group_holders_by_chunks(
-        self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
+        self, request: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
     ) -> AsyncIterator[tuple[ChunkDigestList, Sequence[str]]]:
         """Yield the reported chunk lists with their holders: the one that fits `ref` first, then the largest group."""
-        sha256 = wanted.sha256
-        ref = wanted.ref
+        sha256 = request.sha256
+        ref = request.ref
         if ref is not None and ref.sha256 == sha256 and ref.size_bytes <= CHUNK_BYTES:
-            yield ChunkDigestList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders  # if `ref` has the right size
+            # A file of one chunk needs no list, unless `ref` turns out to have the wrong size.
+            yield ChunkDigestList(size_bytes=ref.size_bytes, chunks=(sha256,)), holders
+
         queried = holders[:HOLDERS_MAX]
         groups: dict[ChunkDigestList, list[str]] = {}
-        for holder, content in (await self._fetch_chunk_lists(wanted, queried, problems)).items():
+        for holder, content in (await self._fetch_chunk_lists(request, queried, problems)).items():
             groups.setdefault(content, []).append(holder)
-        fits = None if ref is None else ref.chunks
-        for content in sorted(groups, key=lambda it: (it.digest != fits, -len(groups[it]))):
+        expected_digest = None if ref is None else ref.chunks
+        for content in sorted(
+            groups, key=lambda chunk_list: (chunk_list.digest != expected_digest, -len(groups[chunk_list]))
+        ):
             yield content, groups[content]
 
     async def _fetch_chunk_lists(
-        self, wanted: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
+        self, request: _FetchRequest, holders: Sequence[str], problems: dict[str, str]
     ) -> dict[str, ChunkDigestList]:
-        """Return the chunk lists that holders report; after the first one, stop when no other comes within OTHERS_S."""
-        tasks = {asyncio.ensure_future(self._fetch_chunk_list(wanted, holder, problems)): holder for holder in holders}
-        late = set(tasks)
-        found = dict[str, ChunkDigestList]()
+        """Return the chunk lists that holders report. After the first one, stop when no other comes within OTHERS_S."""
+        tasks = {asyncio.ensure_future(self._fetch_chunk_list(request, holder, problems)): holder for holder in holders}
+        pending = set(tasks)
+        chunk_lists = dict[str, ChunkDigestList]()
         try:
-            while late:
-                done, late = await asyncio.wait(
-                    late, timeout=OTHERS_S if found else None, return_when=asyncio.FIRST_COMPLETED
+            while pending:
+                done, pending = await asyncio.wait(
+                    pending, timeout=OTHERS_S if chunk_lists else None, return_when=asyncio.FIRST_COMPLETED
                 )
-                found |= {tasks[task]: content for task in done if (content := task.result()) is not None}
+                for task in done:
+                    if (content := task.result()) is not None:
+                        chunk_lists[tasks[task]] = content
                 if not done:
                     break
         finally:
-            for task in late:
+            for task in pending:
                 task.cancel()
                 problems[tasks[task]] = f"{tasks[task]}: timed out waiting for its chunk list"
-            await asyncio.gather(*late, return_exceptions=True)
-        return {holder: found[holder] for holder in holders if holder in found}
+            await asyncio.gather(*pending, return_exceptions=True)
+        return {holder: chunk_lists[holder] for holder in holders if holder in chunk_lists}
 
     async def _fetch_chunk_list(
-        self, wanted: _FetchRequest, holder: str, problems: dict[str, str]
+        self, request: _FetchRequest, holder: str, problems: dict[str, str]
     ) -> ChunkDigestList | None:
-        """Return the chunk list that a holder reports; None, with the reason in `problems`, if it has no valid one."""
-        path = f"/blobs/{wanted.sha256}/chunks"
-        if wanted.kind == "net":
+        """Return a holder's chunk list. If it sends no valid one, add the reason to `problems` and return None."""
+        path = f"/blobs/{request.sha256}/chunks"
+        if request.kind == "net":
             path += f"?bytes={NET_CHUNK_BYTES}"
         try:
             response = await self._calls.request(holder, "GET", path, timeout_s=LIST_S, bytes_max=LIST_BYTES_MAX)
@@ -238,14 +261,14 @@ class FileFetcher:
             if content.chunk_count_fits_size and content.size_bytes <= SIZE_MAX:
                 return content
             problems[holder] = f"{holder}: its chunk list does not match the file size"
-        logger.warning("blob %s: no longer asking %s: %s", wanted.sha256[:16], holder, problems[holder])
+        logger.warning("blob %s: no longer asking %s: %s", request.sha256[:16], holder, problems[holder])
         return None
 
-    async def _fetch_shard_manifest(self, wanted: _FetchRequest, holders: Sequence[str]) -> bytes:
-        """Return the manifest of a shard; FetchError when no holder has it or it describes another shard."""
-        sha256 = None if wanted.ref is None else wanted.ref.manifest
+    async def _fetch_shard_manifest(self, request: _FetchRequest, holders: Sequence[str]) -> bytes:
+        """Return the manifest of a shard. Raises FetchError if no holder has it or it describes another shard."""
+        sha256 = None if request.ref is None else request.ref.manifest
         if sha256 is None:
-            raise FetchError(f"{wanted}: no node lists this shard's manifest")
+            raise FetchError(f"{request}: no node lists this shard's manifest")
         waiting = list(holders)
         queried = set[asyncio.Task[bytes]]()
         try:
@@ -256,16 +279,16 @@ class FileFetcher:
                 done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
-                        download_installer.validate_shard_manifest(content, wanted.sha256, wanted.game)
+                        download_installer.validate_shard_manifest(content, request.sha256, request.game)
                         return content
         finally:
             for task in queried:
                 task.cancel()
             await asyncio.gather(*queried, return_exceptions=True)
-        raise FetchError(f"{wanted}: none of {', '.join(holders)} has this shard's manifest")
+        raise FetchError(f"{request}: none of {', '.join(holders)} has this shard's manifest")
 
     async def _fetch_small_blob(self, holder: str, sha256: str) -> bytes:
-        """Return a small file; empty when the holder does not send it."""
+        """Return a small file, or an empty result when the holder does not send it."""
         path = f"/blobs/{sha256}"
         try:
             return await self._calls.request(holder, "GET", path, timeout_s=SMALL_S, bytes_max=MANIFEST_BYTES_MAX)

@@ -39,7 +39,7 @@ class DownloadTimeouts:
     silence_s: float = 10.0  # longest pause between two pieces of data
     start_s: float = 10.0  # allowed per run, in addition to the time for its bytes
     min_bytes_s: int = 64 << 10  # slowest speed of a run
-    run_chunks: int = 8  # of 1 MiB, in one request
+    run_chunks: int = 8  # size of one request, in chunks of 1 MiB
 
     def range_timeout_s(self, size_bytes: int) -> float:
         """Return the time limit for a run of this size."""
@@ -56,37 +56,41 @@ class ParallelDownload:
     def __init__(
         self, calls: SignedClient, incoming: ActiveDownload, limits: DownloadTimeouts, throttle: Throttle
     ) -> None:
-        """`incoming` knows which chunks are here, and learns of each that comes."""
+        """Prepare a download. `incoming` knows which chunks are here, and learns of each that comes."""
         self._calls = calls
         self._sha256 = incoming.file.sha256
         self._content = incoming.content
         self._incoming = incoming
         self._limits = limits
         self._throttle = throttle
-        self._queue = ChunkRequestScheduler(0, (), 1)
+        self._queue = ChunkRequestScheduler(count=0, have=(), run_max=1)  # replaced by `run`
         self._holders = 1
         self._progress = asyncio.Condition()
         self.failed: dict[str, str] = {}  # holders that were dropped, and why
 
     async def run(self, holders: Sequence[str]) -> bool:
-        """Fetch what is missing; False when all holders failed before that. StorageError when the disk fails."""
+        """Fetch the missing chunks, and return False if all holders fail first.
+
+        Raises StorageError if the disk fails.
+        """
         run_max = self._limits.run_chunks * CHUNK_BYTES // self._content.chunk_bytes
         self._queue = ChunkRequestScheduler(len(self._content.chunks), self._incoming.received, run_max)
         waiting = [*dict.fromkeys(holders)]
         self._holders = min(HOLDERS_AT_ONCE, len(waiting))
         workers = [asyncio.ensure_future(self._run_worker(waiting)) for _ in range(self._holders)]
-        done = asyncio.ensure_future(self._wait_until_complete())
+        completion = asyncio.ensure_future(self._wait_until_complete())
+
         try:
-            rest = {*workers}
-            while rest and not self._queue.is_complete:
-                ended, _ = await asyncio.wait({done, *rest}, return_when=asyncio.FIRST_COMPLETED)
-                for task in ended - {done}:
+            running_workers = {*workers}
+            while running_workers and not self._queue.is_complete:
+                ended, _ = await asyncio.wait({completion, *running_workers}, return_when=asyncio.FIRST_COMPLETED)
+                for task in ended - {completion}:
                     task.result()
-                rest -= ended
+                running_workers -= ended
         finally:
-            for task in (*workers, done):
+            for task in (*workers, completion):
                 task.cancel()
-            await asyncio.gather(*workers, done, return_exceptions=True)
+            await asyncio.gather(*workers, completion, return_exceptions=True)
         return self._queue.is_complete
 
     async def _wait_until_complete(self) -> None:
@@ -113,7 +117,7 @@ class ParallelDownload:
             self._queue.requeue_undelivered(holder)
 
     async def _wait_for_chunk_range(self, holder: str) -> range | None:
-        """Wait until there is a run for a holder and return it; None when the file is complete."""
+        """Wait until there is a run for a holder and return it. Returns None when the file is complete."""
         async with self._progress:
             while not self._queue.is_complete:
                 run = self._queue.assign_chunks(holder, self._holders)
@@ -144,9 +148,9 @@ class ParallelDownload:
 async def verify_and_store_chunks(
     sender: str, parts: AsyncIterator[bytes], first: int, incoming: ActiveDownload, throttle: Throttle
 ) -> AsyncIterator[int]:
-    """Verify and store the chunks that come, from number `first` on; yield the number of each.
+    """Verify and store the chunks that come, from number `first` on.
 
-    BadChunkError when one does not match its digest.
+    Yield the number of each. Raises BadChunkError when one does not match its digest.
     """
     index = first
     async for chunk in rechunk_stream(parts, incoming.content.chunk_bytes, throttle):
@@ -159,7 +163,7 @@ async def verify_and_store_chunks(
 
 
 async def rechunk_stream(parts: AsyncIterator[bytes], chunk_bytes: int, throttle: Throttle) -> AsyncIterator[bytes]:
-    """Join pieces of data into chunks; the last one may be shorter."""
+    """Join pieces of data into chunks. The last one may be shorter."""
     buffer = bytearray()
     async for part in parts:
         await throttle(len(part))

@@ -32,22 +32,25 @@ class PartialFile:
         self.path = folder / f"{sha256}{SUFFIX}"
         self.sha256 = sha256
         self.content = content
-        self._unflushed = 0  # bytes, about: several threads write
+        self._unflushed = 0  # bytes since the last flush; approximate, because several threads write
 
     def create_or_resume(self) -> frozenset[int]:
-        """Create the file if necessary and return the chunks that it has; StorageError if there is no space for it."""
+        """Create the file if necessary and return the chunks that it has.
+
+        Raises StorageError if there is no space for it.
+        """
         make_folder(self.path.parent)
         with _as_storage_errors(self.path):
-            known = self.path.stat().st_size if self.path.exists() else 0
-            self._require_free_space(known)
+            existing_bytes = self.path.stat().st_size if self.path.exists() else 0
+            self._require_free_space(existing_bytes)
             with self.path.open("ab") as file:
                 file.truncate(self.content.size_bytes)
             with self.path.open("rb") as file:
-                read = iter(lambda: file.read(self.content.chunk_bytes), b"") if known else iter(())
-                return frozenset(index for index, chunk in enumerate(read) if self._is_valid_chunk(index, chunk))
+                chunks = iter(lambda: file.read(self.content.chunk_bytes), b"") if existing_bytes else iter(())
+                return frozenset(index for index, chunk in enumerate(chunks) if self._is_valid_chunk(index, chunk))
 
     def write_chunk(self, index: int, chunk: bytes) -> bool:
-        """Write a chunk; False, and nothing is written, when its digest is wrong."""
+        """Write a chunk if its digest is right, and return whether it was."""
         if not self._is_valid_chunk(index, chunk):
             return False
         with _as_storage_errors(self.path), self.path.open("r+b") as file:
@@ -61,7 +64,7 @@ class PartialFile:
         return True
 
     def verify_or_delete(self) -> bool:
-        """Return whether the complete file has the digest in its name; if not, it is removed."""
+        """Return whether the complete file has the digest in its name. If not, it is removed."""
         with _as_storage_errors(self.path):
             with self.path.open("rb") as file:
                 is_valid = hashlib.file_digest(file, "sha256").hexdigest() == self.sha256
@@ -77,9 +80,9 @@ class PartialFile:
     def _is_valid_chunk(self, index: int, chunk: bytes) -> bool:
         return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]
 
-    def _require_free_space(self, known: int) -> None:
+    def _require_free_space(self, existing_bytes: int) -> None:
         free = shutil.disk_usage(self.path.parent).free
-        needed = FREE_SPACE_FACTOR * self.content.size_bytes - known
+        needed = FREE_SPACE_FACTOR * self.content.size_bytes - existing_bytes
         if free < needed:
             raise StorageError(
                 f"{self.path.parent}: {free >> 20} MiB free, but {needed >> 20} are needed for a file of "
@@ -91,11 +94,11 @@ class ActiveDownload:
     """A file of which some chunks are here and verified."""
 
     def __init__(self, file: PartialFile, here: Collection[int]) -> None:
-        """It holds the file open until `close`."""
+        """Open the file until `close` is called. `here` lists the chunks that it already has."""
         self.file = file
         self.content = file.content
         self.received = set(here)
-        self.bytes_from = Counter[str]()  # verified, by sender
+        self.bytes_from = Counter[str]()  # verified bytes, by sender
         self._handle = os.open(file.path, os.O_RDONLY | os.O_CLOEXEC)
         self._changed = asyncio.Event()  # set when the next chunk arrives
 
@@ -111,7 +114,7 @@ class ActiveDownload:
         self._changed = asyncio.Event()
 
     async def wait_for_chunk(self, index: int, timeout_s: float) -> bool:
-        """Wait until a chunk is here; False when it does not come in time."""
+        """Wait until a chunk is here. Returns False when it does not come in time."""
         try:
             async with asyncio.timeout(timeout_s):
                 while index not in self.received:
@@ -143,10 +146,11 @@ class ActiveDownloads:
     async def track_download(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[ActiveDownload]:
         """Offer the chunks of a file that the block fetches, and with `lingers` for a while longer.
 
-        StorageError when there is no space for it.
+        Raises StorageError when there is no space for it.
         """
         received = await asyncio.to_thread(file.create_or_resume)
-        incoming = self._files[file.sha256] = ActiveDownload(file, received)
+        incoming = ActiveDownload(file, received)
+        self._files[file.sha256] = incoming
         try:
             yield incoming
         finally:

@@ -16,17 +16,17 @@ class RelayChain:
     """The nodes that fetch one file, with slow senders last."""
 
     def __init__(self, chunks: int) -> None:
-        """`chunks` is the number of chunks of the file."""
+        """Start an empty chain. `chunks` is the number of chunks of the file."""
         self._chunks = chunks
         self._senders: list[str] = []
-        self._speeds: dict[str, int] = {}  # of the senders: the logarithm, so that only great differences count
-        self._others: list[str] = []  # cannot send
-        self._reported: set[tuple[str, str]] = set()  # nodes that failed, each with the node that said so
+        self._speeds: dict[str, int] = {}  # the logarithm of each sender's speed, so that only large differences count
+        self._others: list[str] = []  # nodes that cannot send
+        self._reported: set[tuple[str, str]] = set()  # pairs of a reporting node and the node that failed it
 
     def assign_parent(
         self, node: str, sources: Sequence[str], lost: Collection[str] = (), mbit: int = DEFAULT_MBIT
     ) -> str | None:
-        """Return the node from which `node` should fetch the file; None if all are lost.
+        """Return the node from which `node` should fetch the file, or None if all are lost.
 
         `sources` have the whole file, at least one. `lost` did not send to `node` what they should: they lose their
         places, but get new ones with their next request. `mbit` is the speed at which `node` can send, 0 if it cannot.
@@ -37,7 +37,7 @@ class RelayChain:
                 self._remove_node(other)
         if node not in self._speeds and node not in self._others:
             self._add_node(node, mbit)
-        return next((it for it in (*self._upstream_nodes(node), *sources) if it not in lost), None)
+        return next((parent for parent in (*self._upstream_nodes(node), *sources) if parent not in lost), None)
 
     def _add_node(self, node: str, mbit: int) -> None:
         if mbit == 0:
@@ -46,8 +46,8 @@ class RelayChain:
         # Socket buffers inflate the speed of a node that forwards, so only low speeds are reliable. Each node that
         # overtakes others costs its parent a second copy, because their downloads have already begun.
         speed = min(mbit, DEFAULT_MBIT).bit_length()
-        at = sum(self._speeds[it] >= speed for it in self._senders)
-        self._senders.insert(at, node)
+        position = sum(self._speeds[sender] >= speed for sender in self._senders)
+        self._senders.insert(position, node)
         self._speeds[node] = speed
 
     def _remove_node(self, node: str) -> None:
@@ -59,13 +59,14 @@ class RelayChain:
     def _upstream_nodes(self, node: str) -> Iterator[str]:
         """Yield the node before this one, then the one before that, and so on."""
         if node in self._speeds:
-            at = self._senders.index(node)
-        elif self._senders:  # each at another node, from the end of the chain, where the fewest wait behind it
-            at = len(self._senders) - 1 - self._others.index(node) % len(self._senders)
-            yield self._senders[at]
+            position = self._senders.index(node)
+        elif self._senders:
+            # Spread the nodes that cannot send over the senders, starting at the end, where the fewest wait behind.
+            position = len(self._senders) - 1 - self._others.index(node) % len(self._senders)
+            yield self._senders[position]
         else:
             return
         is_chain = len(self._senders) <= min(CHAIN_MAX, self._chunks)
-        while at:
-            at = at - 1 if is_chain else (at - 1) // 2
-            yield self._senders[at]
+        while position:
+            position = position - 1 if is_chain else (position - 1) // 2
+            yield self._senders[position]

@@ -21,7 +21,7 @@ ENCODING = "ringrift-planes"  # in Accept-Encoding and Content-Encoding
 PLANES = 4
 HEADER = struct.Struct("<5I")  # the length of the decoded frame, then of each encoded plane
 FRAME_BYTES_MAX = CHUNK_BYTES
-PROBE_BYTES = 1024  # of a plane, to find out whether it is worth compressing
+PROBE_BYTES = 1024  # size of the sample that shows whether a plane is worth compressing
 PROBE_SHARE_MAX = 0.9
 
 
@@ -30,14 +30,17 @@ class InvalidFrameError(RingriftError):
 
 
 def encode_frame(content: bytes) -> bytes:
-    """Encode 1 to FRAME_BYTES_MAX bytes; the frame is at most a HEADER longer."""
+    """Encode 1 to FRAME_BYTES_MAX bytes. The frame is at most a HEADER longer."""
     values = np.frombuffer(content, np.uint8)
     planes = [_encode_plane(values[offset::PLANES].tobytes()) for offset in range(PLANES)]
     return b"".join((HEADER.pack(len(content), *map(len, planes)), *planes))
 
 
 async def decode_frames(parts: AsyncIterator[bytes], bytes_max: int) -> AsyncIterator[bytes]:
-    """Yield the content of each frame; InvalidFrameError if one is invalid or all together exceed `bytes_max`."""
+    """Yield the content of each frame.
+
+    Raises InvalidFrameError if one is invalid or all together exceed `bytes_max`.
+    """
     buffer = bytearray()
     async for part in parts:
         buffer += part
@@ -45,7 +48,8 @@ async def decode_frames(parts: AsyncIterator[bytes], bytes_max: int) -> AsyncIte
             size, *lengths = HEADER.unpack_from(buffer)
             if not 0 < size <= min(bytes_max, FRAME_BYTES_MAX) or sum(lengths) > size:
                 raise InvalidFrameError("it sent a frame with an invalid length")
-            if len(buffer) < (end := HEADER.size + sum(lengths)):
+            end = HEADER.size + sum(lengths)
+            if len(buffer) < end:
                 break
             yield await asyncio.to_thread(_decode_frame, bytes(buffer[HEADER.size : end]), size, lengths)
             del buffer[:end]
