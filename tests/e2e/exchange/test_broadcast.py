@@ -20,17 +20,23 @@ from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES
 from tests.support.nodes.file_holder import (
     GAME,
-    SHORT_LIMITS,
+    PATIENT_LIMITS,
     FileHolder,
     corrupt_byte,
     fake_net_admitter,
     random_content,
+    shorten_silence_limit,
 )
 from tests.support.nodes.in_process_mesh import InProcessMesh
-from tests.support.system.waiting import DEADLINE_S
+from tests.support.system.waiting import DEADLINE_S, until
 
 NET = random_content(12.4)
 SHA256 = hashlib.sha256(NET).hexdigest()
+
+
+@pytest.fixture(autouse=True)
+def wait_for_the_planner(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("p2p.exchange.transfer.chain_planner.REQUEST_S", DEADLINE_S)
 
 
 class Swarm:
@@ -51,7 +57,7 @@ class Swarm:
         holder = self.holders[name]
         calls: SignedClient = await stack.enter_async_context(self.mesh.calls(name))
         plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, UploadSpeedMeter())
-        fetcher = FileFetcher(calls, holder.catalogue, fake_net_admitter(holder.folder), SHORT_LIMITS, plans)
+        fetcher = FileFetcher(calls, holder.catalogue, fake_net_admitter(holder.folder), PATIENT_LIMITS, plans)
         holder.incoming = fetcher.incoming
         self.fetchers[name] = fetcher
         handlers = {
@@ -115,10 +121,15 @@ async def hang(_request: web.Request) -> web.StreamResponse:
 
 
 @pytest.mark.parametrize("bad", [lie, break_off, know_nothing, hang])
-def test_a_node_that_does_not_pass_the_net_on_is_replaced(tmp_path: Path, bad: Handler):
+def test_a_node_that_does_not_pass_the_net_on_is_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bad: Handler
+):
+    if bad is hang:
+        shorten_silence_limit(monkeypatch, "node-0")
+
     async def test(swarm: Swarm) -> None:
         first = asyncio.create_task(swarm.fetch("node-0"))  # so that it is at the top of the trees
-        await asyncio.sleep(0.05)
+        await until(lambda: swarm.sent("maker"))
         assert set(await asyncio.gather(first, *map(swarm.fetch, swarm.receivers[1:]))) == {NET}
 
     spreading(tmp_path, 6, test, bad)

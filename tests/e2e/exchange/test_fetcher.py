@@ -17,14 +17,14 @@ from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.support.nodes.file_holder import (
     GAME,
-    SHORT_LIMITS,
     FileHolder,
     RangeFault,
     build_fetcher,
     corrupt_byte,
-    delay_response,
     disconnect_after,
     random_content,
+    respond_when,
+    shorten_silence_limit,
     stall_after,
     write_fake_shard,
 )
@@ -34,6 +34,12 @@ from tests.support.system.waiting import DEADLINE_S
 Test = Callable[[FileFetcher, dict[str, FileHolder]], Awaitable[None]]
 BIG = random_content(5.3)
 WRONG = "0" * 64
+STALL = stall_after(10)
+
+
+@pytest.fixture(autouse=True)
+def wait_for_all_holders(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(module, "OTHERS_S", DEADLINE_S)
 
 
 def exchange(tmp_path: Path, holders: dict[str, FileHolder], test: Test) -> None:
@@ -106,15 +112,17 @@ def test_several_holders_bring_parts_of_one_file(tmp_path: Path):
         (corrupt_byte(0), "does not match its digest"),
         (disconnect_after(CHUNK_BYTES + 1), ""),
         (disconnect_after(0), ""),
-        (stall_after(10), ""),
+        (STALL, ""),
     ],
 )
 def test_a_holder_that_misbehaves_is_left_and_named_and_the_others_bring_the_file(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, mischief: RangeFault, word: str
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, mischief: RangeFault, word: str
 ):
     holders = holding(tmp_path, "ab")
     holders["a"].fault = mischief
-    holders["b"].fault = delay_response(SHORT_LIMITS.silence_s / 4)  # or it brings all before `a` has shown itself
+    holders["b"].fault = respond_when(lambda: "no longer asking a" in caplog.text)
+    if mischief is STALL:
+        shorten_silence_limit(monkeypatch, "a")
 
     async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         path = await fetched(fetcher, holders, only(holders["b"]))

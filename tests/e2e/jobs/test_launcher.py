@@ -26,6 +26,7 @@ from tests.support.system.waiting import DEADLINE_S, until, wait_until
 from tests.tidy import ROOT
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
+HANG_S = 100.0
 DATED = len("2026-01-31 12:00:00 ")
 HEAD = """
 import json, os, signal, subprocess, sys, time
@@ -41,9 +42,27 @@ class Node:
     def __init__(self, folder: Path, program: str = SLEEPING, settings: WatchdogAndLogSettings | None = None) -> None:
         self.jobs, self.logs = folder / "jobs", folder / "logs"
         quick = WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05)
+        self.now = 0.0  # the launcher's clock, which only `advance_clock` moves
+        self._checked = asyncio.Event()
         self.launcher = LocalLauncher(
-            self.jobs, self.logs, settings or quick, command=(*PYTHON, HEAD + program), environment={"PATH": "/bin"}
+            self.jobs,
+            self.logs,
+            settings or quick,
+            command=(*PYTHON, HEAD + program),
+            environment={"PATH": "/bin"},
+            monotonic=lambda: self.now,
+            get_hang_s=self._get_hang_s,
         )
+
+    def _get_hang_s(self) -> float:
+        self._checked.set()
+        return HANG_S
+
+    async def advance_clock(self, seconds: float) -> None:
+        """Let time pass, and wait until the watchdog has checked a job."""
+        self.now += seconds
+        self._checked.clear()
+        await self._checked.wait()
 
     async def start(
         self, name: str = "job", spec: bytes = b"{}", memory_bytes_max: int | None = None
@@ -276,13 +295,29 @@ time.sleep(600)
 
 @pytest.mark.parametrize("beats", ["0", "number"])
 def test_a_job_without_a_sign_of_work_is_hanging(tmp_path: Path, beats):
-    program = f"for number in range(70): say('alive', beats={beats}); time.sleep(0.03)"
-    reports, ending = lived(tmp_path, program, WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05, hang_s=1.0))
-    assert reports
+    program = f"""
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+for number in range(4):
+    say("alive", beats={beats})
+    signal.sigwait([signal.SIGUSR1])
+"""
+
+    async def work() -> JobExit:
+        node = Node(tmp_path, program)
+        async with node.launcher:
+            child = await node.start()
+            async for _ in child.reports():
+                if child.is_ending:
+                    break
+                await node.advance_clock(0.4 * HANG_S)
+                child.group.signal(signal.SIGUSR1)
+            return await child.wait()
+
+    ending = run(work())
     if beats == "0":
         assert (ending.cause, ending.error) == (
             ExitCause.HANG,
-            "the job showed no activity for 1 seconds (jobs.hang_seconds)",
+            "the job showed no activity for 100 seconds (jobs.hang_seconds)",
         )
     else:
         assert ending.cause is ExitCause.DONE
@@ -290,12 +325,11 @@ def test_a_job_without_a_sign_of_work_is_hanging(tmp_path: Path, beats):
 
 def test_a_job_whose_reader_is_slow_waits_and_is_not_hanging(tmp_path: Path):
     async def work() -> None:
-        settings = WatchdogAndLogSettings(stop_s=0.2, sample_s=0.05, hang_s=0.8)
-        node = Node(tmp_path, "for number in range(4000): say('shard', n=number, text='x' * 100)", settings)
+        node = Node(tmp_path, "for number in range(4000): say('shard', n=number, text='x' * 100)")
         async with node.launcher:
             child = await node.start()
-            await until(lambda: child._queue.is_full)
-            await asyncio.sleep(2 * settings.hang_s)
+            await until(lambda: child._activity._waiting)
+            await node.advance_clock(2 * HANG_S)
             assert not child.exited.done()
             assert [report["n"] for report in await read(child)] == list(range(4000))
             assert (await child.wait()).cause is ExitCause.DONE

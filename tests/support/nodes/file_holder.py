@@ -36,10 +36,11 @@ from ringrift_core.selfplay.shard_manifest import (
     ShardPlayer,
 )
 from ringrift_core.storage import make_folder
+from tests.support.system.waiting import DEADLINE_S, until
 
 GAME = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
-SHORT_LIMITS = DownloadTimeouts(silence_s=2.0, start_s=2.0, min_bytes_s=1 << 20, run_chunks=2)
+PATIENT_LIMITS = DownloadTimeouts(silence_s=DEADLINE_S, start_s=DEADLINE_S, run_chunks=2)
 RangeFault = Callable[[web.Request, int, bytes], Awaitable[web.StreamResponse]]  # of a range: its start, its bytes
 
 
@@ -156,7 +157,7 @@ def build_catalogue(folder: NodeFolder, monotonic: Callable[[], float]) -> FileC
     return FileCatalogue(folder, ShardTable(folder, monotonic), monotonic)
 
 
-def build_fetcher(calls: SignedClient, root: Path, patience: DownloadTimeouts = SHORT_LIMITS) -> FileFetcher:
+def build_fetcher(calls: SignedClient, root: Path, patience: DownloadTimeouts = PATIENT_LIMITS) -> FileFetcher:
     """A fetcher into a folder."""
     folder = NodeFolder(root)
     return FileFetcher(calls, build_catalogue(folder, advancing_clock()), fake_net_admitter(folder), patience)
@@ -194,11 +195,23 @@ def corrupt_byte(at: int) -> RangeFault:
     return lie
 
 
-def delay_response(seconds: float) -> RangeFault:
-    """The right bytes, after a while."""
+def shorten_silence_limit(monkeypatch, silent_holder: str) -> None:
+    """Give up quickly on one holder that never responds, while the others keep limits that no slow host trips."""
+    fetch_range = SignedClient.fetch_range
+
+    def fetch_impatiently(client, holder, *arguments, silence_s, **options):
+        if holder == silent_holder:
+            silence_s /= 1000
+        return fetch_range(client, holder, *arguments, silence_s=silence_s, **options)
+
+    monkeypatch.setattr(SignedClient, "fetch_range", fetch_impatiently)
+
+
+def respond_when(condition: Callable[[], bool]) -> RangeFault:
+    """The right bytes, once a condition holds."""
 
     async def wait(_request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
-        await asyncio.sleep(seconds)
+        await until(condition)
         return web.Response(status=206, body=body)
 
     return wait
