@@ -69,7 +69,8 @@ class GuestGameBlocklist:
 
     def __contains__(self, guest: object) -> bool:
         """Return whether the games of a guest are withdrawn."""
-        return guest in self.known and self.known[str(guest)].is_withdrawn
+        decision = self.known.get(guest) if isinstance(guest, str) else None
+        return decision is not None and decision.is_withdrawn
 
     @property
     def withdrawal_times(self) -> dict[str, float]:
@@ -136,8 +137,9 @@ class GuestGameBlocklist:
             return
         now = self._node.clock()
         members = self._node.state.members
-        for guest in self.withdrawn_member_reasons:
-            if not members[guest].draining and now - self.known[guest].at > DRAIN_S:
+        for guest, decision in self.known.items():
+            is_working = guest in members and not members[guest].draining
+            if decision.is_withdrawn and is_working and now - decision.at > DRAIN_S:
                 self._reinstate(guest)
 
     def _reinstate(self, guest: str) -> None:
