@@ -95,6 +95,8 @@ class RunRestorer:
             process = await run_child_async([*COMMAND, spec, str(copy)], READ_S, is_worker=True)
         except TimeoutError:
             raise StorageError(f"reading the copy took more than {READ_S:g} s") from None
+        except OSError as error:
+            raise StorageError(f"cannot start a process to read the copy: {error.strerror}") from error
         if process.returncode == REFUSED:
             await asyncio.to_thread(self._store.delete, copy.stem)
         if process.returncode:
