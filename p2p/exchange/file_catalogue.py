@@ -72,6 +72,7 @@ class FileCatalogue:
         self._verified: dict[str, ChunkDigestList] = {}  # chunks of downloaded nets, kept until a scan finds the nets
         self.changes = ManifestChangeLog()
         self.unlisted: dict[str, Path] = {}  # files that are served by digest but not listed
+        self._unlisted_lock = threading.Lock()  # separate, so that the event loop never waits for a scan
 
     @property
     def last_scan(self) -> CatalogueSnapshot:
@@ -109,7 +110,7 @@ class FileCatalogue:
 
     def add_unlisted_file(self, sha256: str, path: Path) -> None:
         """Serve a file by its digest without listing it, in place of what its path held before."""
-        with self._lock:
+        with self._unlisted_lock:
             self.unlisted = {digest: other_path for digest, other_path in self.unlisted.items() if other_path != path}
             self.unlisted[sha256] = path
             while len(self.unlisted) > UNLISTED_MAX:

@@ -172,3 +172,17 @@ def test_those_who_wait_for_a_long_first_scan_leave_the_threads_to_others(holder
         assert {it.status for it in (await asyncio.gather(*waiting))[:-1]} == {200}
 
     asyncio.run(run())
+
+
+def test_the_event_loop_can_offer_a_file_during_a_scan(holder: FileHolder, tmp_path: Path, monkeypatch):
+    offering = threading.Thread(target=holder.catalogue.add_unlisted_file, args=("0" * 64, tmp_path / "file"))
+
+    def list_shards():
+        offering.start()
+        offering.join(DEADLINE_S)
+        assert not offering.is_alive()
+        return ()
+
+    monkeypatch.setattr(holder.catalogue.shards, "list_shards_blocking", list_shards)
+    holder.catalogue.scan_if_stale()
+    assert holder.catalogue.find_path("0" * 64) == tmp_path / "file"
