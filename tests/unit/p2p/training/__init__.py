@@ -1,1 +1,1 @@
-"""Tests of p2p/exchange/transfer."""
+"""Tests of p2p/training."""
