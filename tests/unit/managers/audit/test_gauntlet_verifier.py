@@ -176,7 +176,9 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
     desk.run(story)
 
 
-def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
+def test_games_that_no_node_has_count_as_never_played(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    # If the clock jumps during a poll, the jump is charged to the time budget, and must not exhaust it.
+    monkeypatch.setattr("managers.audit.time_budget.BURST_S", 2 * MISSING_S)
     desk = Desk(tmp_path, GUEST)
 
     async def story() -> None:
