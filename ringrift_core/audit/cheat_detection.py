@@ -8,12 +8,13 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 
-LAST_SAMPLES = 6  # samples of each game that are compared, at most
-FIRST_SAMPLES = 750  # positions of a new player that are compared before less of its games is searched again
-FIRST_SHARE, LATER_SHARE = 1 / 8, 1 / 16  # of its games
+LAST_SAMPLES = 6  # at most this many samples at the end of each game are compared
+FIRST_SAMPLES = 750  # a player counts as new until this many of its positions have been compared
+FIRST_SHARE = 1 / 8  # share of a new player's games that are searched again
+LATER_SHARE = 1 / 16  # the same share once it is no longer new
 # An honest player has about `full_share` auditable samples per game even if its net changes at every decision.
 AUDITABLE_PER_GAME_MIN = 0.1
-COVERAGE_GAMES = 100  # fewer games may have no auditable sample by chance
+COVERAGE_GAMES = 100  # low coverage is reported only after this many games, since fewer may show it by chance
 LOW_COVERAGE = (
     "too few of its samples can be compared with its net. It runs a release before 0.4.0 (upgrade it), searches with "
     "very many simulations, or attributes nearly all its moves to earlier nets"
@@ -22,7 +23,9 @@ NO_COUNTS = (0, 0)
 ALARM = 2.5  # log likelihood ratio at which a CUSUM chart calls for a larger sample
 
 Count = Annotated[int, Field(ge=0, lt=1 << 53)]
-NearerFarther = tuple[Count, Count]  # positions where the shard was nearer, and farther; it may be neither
+# The numbers of positions at which the shard was nearer to the reference search than the control was, and farther from
+# it. Ties count as neither.
+NearerFarther = tuple[Count, Count]
 
 
 class AuditCounts(BaseModel):
@@ -51,12 +54,15 @@ class AuditCounts(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class LowCoverageDetector:
-    """Notices a player whose recent games leave too little to compare: it reports itself where its net took over."""
+    """Notices a player whose recent games leave too little to compare.
+
+    A player reports where its own net took over a game, so it could avoid audits by claiming late takeovers.
+    """
 
     deficit: float = 0.0  # games without enough auditable samples (a CUSUM), bounded so that it recovers soon
 
     def with_games(self, games: int, auditable: int) -> "LowCoverageDetector":
-        """The coverage after more games, which have `auditable` samples together."""
+        """Return the detector after `games` more games, which have `auditable` samples in total."""
         deficit = self.deficit + games - auditable / AUDITABLE_PER_GAME_MIN
         return LowCoverageDetector(min(2 * COVERAGE_GAMES, max(0.0, deficit)))
 
@@ -75,30 +81,32 @@ class CheatingTest:
     """
 
     honest_share: float = 0.65
-    cheating_share: float = 0.8  # the share of players that should be found fast
+    cheating_share: float = 0.8  # the test is tuned to find players with this share quickly
     alpha: float = 1e-8
 
-    def find_violation(self, found: AuditCounts) -> str:
-        """What the player does wrong; "" while nothing is proved."""
-        for counts, wrong in (
-            (found.choices, "its moves do not match those of its net"),
-            (found.targets, "its policy targets do not match those of its net"),
-            (found.values, "its win probabilities do not match those of its net"),
+    def find_violation(self, compared: AuditCounts) -> str:
+        """Return what the counts prove that the player does wrong, or "" if they prove nothing."""
+        for counts, violation in (
+            (compared.choices, "its moves do not match those of its net"),
+            (compared.targets, "its policy targets do not match those of its net"),
+            (compared.values, "its win probabilities do not match those of its net"),
         ):
             if self._sprt.outcome(counts) is SprtOutcome.PASSED:
-                return wrong
+                return violation
         return ""
 
-    def reset_if_proved_honest(self, found: AuditCounts) -> AuditCounts:
-        """The same without counts that have proved a player honest: one that begins to cheat is found as soon."""
-        kept = {
-            name: NO_COUNTS if self._sprt.outcome(getattr(found, name)) is SprtOutcome.FAILED else getattr(found, name)
+    def reset_if_proved_honest(self, compared: AuditCounts) -> AuditCounts:
+        """Clear the counts that have proved a player honest, so that its past does not hide later cheating."""
+        resets = {
+            name: NO_COUNTS
             for name in ("targets", "values", "choices")
+            if self._sprt.outcome(getattr(compared, name)) is SprtOutcome.FAILED
         }
-        return found.model_copy(update=kept)
+        return compared.model_copy(update=resets)
 
     @property
     def _sprt(self) -> Sprt:
+        # The tests of targets, values and choices share the error rate.
         return Sprt(self.honest_share, self.cheating_share, self.alpha / 3, self.alpha / 3)
 
 
@@ -109,8 +117,9 @@ class CusumChart:
     sums: tuple[float, ...] = (0.0, 0.0, 0.0)  # for targets, values and choices
 
     def with_sample(self, compared: AuditCounts) -> "CusumChart":
-        """The chart after another sample."""
+        """Return the chart after the counts of another audit."""
         test = CheatingTest()
+        # Each position adds its log-likelihood ratio of cheating to honest play.
         up = log(test.cheating_share / test.honest_share)
         down = log((1 - test.cheating_share) / (1 - test.honest_share))
         steps = zip(self.sums, (compared.targets, compared.values, compared.choices), strict=True)

@@ -28,11 +28,14 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.search.settings import NEWEST_SEARCH
 
-AUDITED_SHARE = 0.1  # share of the games of a matchup
-GAMES_MIN = 8  # games of a matchup that are audited, if it has that many
-SEARCH_S = 120.0  # for auditing all matches; large nets on slow machines get through fewer decisions
-CHAMPION_MATCHUP, CHAMPION_WEIGHT = 2, 4  # the champion's matchup decides a promotion, so it gets more of that time
-MISMATCHES_FREE, MISMATCH_SHARE = 4, 0.006  # what rounding may explain: a fixed number, plus a share of all decisions
+AUDITED_SHARE = 0.1  # share of a matchup's games that are audited
+GAMES_MIN = 8  # at least this many games of a matchup are audited, if it has that many
+SEARCH_S = 120.0  # time limit for all matches; large nets on slow machines get through fewer decisions
+CHAMPION_MATCHUP = 2  # index of the champion's matchup, after random and heuristic
+CHAMPION_WEIGHT = 4  # that matchup decides a promotion, so it gets this many times as long as another
+# Rounding may explain a fixed number of mismatches, plus a share of all decisions.
+MISMATCHES_FREE = 4
+MISMATCH_SHARE = 0.006
 ABLATION_DIGESTS = {OpponentRole.NO_SOLVER: HEURISTIC_V1_DIGEST, OpponentRole.NO_NET: UNIFORM_DIGEST}
 
 BlockRange = tuple[int, int, int]  # index of a matchup, its first block, and the one after the last
@@ -47,24 +50,24 @@ class RequestedGauntlet:
     candidate: str
     champion: str | None = None
     anchors: tuple[str, ...] = ()
-    verdict: SprtOutcome = SprtOutcome.PASSED  # as it was submitted
+    verdict: SprtOutcome = SprtOutcome.PASSED  # the verdict that the guest submitted
     search: int = NEWEST_SEARCH
 
     @property
     def opponents(self) -> list[tuple[OpponentRole, str]]:
         """The opponents in the order in which they are played."""
-        found = [(role, BUILT_IN_PLAYERS[role].sha256) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
+        opponents = [(role, BUILT_IN_PLAYERS[role].sha256) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
         if self.champion:
-            found.append((OpponentRole.CHAMPION, self.champion))
+            opponents.append((OpponentRole.CHAMPION, self.champion))
         else:
-            found += [(role, ABLATION_DIGESTS[role]) for role in ablation_roles(self.search)]
-        return found + [(OpponentRole.ANCHOR, net) for net in self.anchors]
+            opponents += [(role, ABLATION_DIGESTS[role]) for role in ablation_roles(self.search)]
+        return opponents + [(OpponentRole.ANCHOR, net) for net in self.anchors]
 
 
 def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
-    """Check that the result `stem` in a folder shows the submitted verdict; return its matches, one per matchup.
+    """Check that the result `stem` in a folder shows the submitted verdict. Return its matches, one per matchup.
 
-    StorageError says what is wrong.
+    Raises StorageError with what is wrong.
     """
     settings = wanted.settings
     result = read_gauntlet(folder / FOLDER / f"{stem}.json")
@@ -79,30 +82,33 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
         raise StorageError(
             f"inconsistent result: the stored verdict is {result.verdict}, but {wanted.verdict} was reported"
         )
-    due = wanted.opponents
+
+    expected_opponents = wanted.opponents
     if all(matchup.opponent not in ABLATIONS for matchup in result.rows):
         # None are stored before finalization. That is no fraud, and afterwards PromotionPolicy refuses such a result.
-        due = [(role, sha256) for role, sha256 in due if role not in ABLATIONS]
-    if result.verdict is not SprtOutcome.PASSED:
-        due = due[: len(result.rows)]
-    if [(matchup.opponent, matchup.agent.sha256) for matchup in result.rows] != due:
+        expected_opponents = [(role, sha256) for role, sha256 in expected_opponents if role not in ABLATIONS]
+    if result.verdict is not SprtOutcome.PASSED:  # a gauntlet stops at the first matchup that is not passed
+        expected_opponents = expected_opponents[: len(result.rows)]
+    if [(matchup.opponent, matchup.agent.sha256) for matchup in result.rows] != expected_opponents:
         raise StorageError("the candidate did not play all the requested opponents")
+
     matches = check_gauntlet(result, folder)
     for number, (matchup, match) in enumerate(zip(result.rows, matches, strict=True)):
         _verify_matchup(wanted, number, matchup, match)
     return matches
 
 
-def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
+def _verify_matchup(request: RequestedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
     """Check the test and the openings of a matchup, and that it ended when the test had decided."""
-    players = wanted.key.players
-    settings = wanted.settings
+    players = request.key.players
+    settings = request.settings
     rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
     test = Sprt(rule.h0, rule.h1, alpha_for_nth_candidate(settings.candidate_number), BETA)
     pairs = (matchup.h0, test.h0), (matchup.h1, test.h1), (matchup.alpha, test.alpha), (matchup.beta, test.beta)
     if matchup.needs is not rule.needs or not all(isclose(*pair, rel_tol=TOLERANCE) for pair in pairs):
         raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
-    gauntlet = GameGauntlet(wanted.key, settings, Path())
+
+    gauntlet = GameGauntlet(request.key, settings, Path())
     winners = [game.winner for game in match.games]
     openings = gauntlet.openings(number, matchup.opponent)[: len(winners) // players]
     if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_complete_chunk(match.games, openings, players):
@@ -110,16 +116,19 @@ def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResu
             f"invalid result: the games against {matchup.opponent} are not the requested ones (their seed, openings "
             "or purpose differ)"
         )
+
+    # The match must end with the first chunk at which the test decides, or else at its cap.
     ends = [last * players for _, last in gauntlet.chunks(matchup.opponent)]
-    decided = (
+    deciding_ends = (
         end for end in ends
         if end >= settings.games_min
         and test.outcome(count_blocks_by_wins(winners[:end], players, 0)) is not SprtOutcome.UNDECIDED
     )  # fmt: skip
-    if len(winners) != (end := next(decided, ends[-1])):
+    expected_games = next(deciding_ends, ends[-1])
+    if len(winners) != expected_games:
         raise StorageError(
             f"inconsistent result: {len(winners)} games were played against {matchup.opponent}, but the test should "
-            f"have ended after {end} games"
+            f"have ended after {expected_games} games"
         )
 
 
@@ -131,26 +140,33 @@ def audit_decisions(
     rng: np.random.Generator,
     limit_s: float = SEARCH_S,
 ) -> int:
-    """Audit a sample of the games in `blocks`; return the number of decisions. StorageError if too many differ."""
+    """Audit a sample of the games in `blocks`. Return the number of decisions checked.
+
+    Raises StorageError if too many differ.
+    """
     audited = 0
     mismatches = 0
     weights = {i: CHAMPION_WEIGHT if i == CHAMPION_MATCHUP else 1 for i, _, _ in blocks if i < len(matches)}
     for number, match in enumerate(matches):
-        own = [(first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number]
-        games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in own)]
+        game_ranges = [
+            (first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number
+        ]
+        games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in game_ranges)]
         count = max(GAMES_MIN, round(AUDITED_SHARE * len(games)))
-        chosen = [games[i] for i in rng.permutation(len(games))[:count]]
-        if not chosen:
+        sample = [games[i] for i in rng.permutation(len(games))[:count]]
+        if not sample:
             continue
+
         budget_s = limit_s * weights[number] / sum(weights.values())
-        found = recompute_decisions(book, chosen, checkers(match), rng, budget_s)
-        if found.mismatches > MISMATCHES_FREE + MISMATCH_SHARE * found.decisions:
+        counts = recompute_decisions(book, sample, checkers(match), rng, budget_s)
+        if counts.mismatches > MISMATCHES_FREE + MISMATCH_SHARE * counts.decisions:
             raise StorageError(
-                f"suspicious result: {found.mismatches} of {found.decisions} checked decisions in games against "
+                f"suspicious result: {counts.mismatches} of {counts.decisions} checked decisions in games against "
                 f"{match.agents[1].name} differ from what the named players would choose"
             )
-        audited = audited + found.decisions
-        mismatches = mismatches + found.mismatches
+        audited += counts.decisions
+        mismatches += counts.mismatches
+
     if mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited:  # a slow net may have too few in any one match
         raise StorageError(
             f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would "

@@ -31,17 +31,17 @@ from ringrift_core.selfplay.shard_arrays import IntArray, counts_to_offsets, deq
 from ringrift_core.selfplay.shard_io import Shard
 
 SIMS_MAX = 4096  # longer searches are not repeated
-ROUNDING = 0.1  # summed over a policy or the win probabilities; smaller differences do not count
+ROUNDING = 0.1  # differences of up to this L1 distance between policies or values count as ties
 # Standard deviation of the noise on the control's policy and value logits. A margin cannot replace it: the search
 # multiplies values by 200 or more, so rounding often moves a whole target to another decision.
 CONTROL_NOISE = 0.07
-UNLIKELY = 0.5  # of the probability in a uniform policy
+UNLIKELY = 0.5  # a move is unlikely below this share of its probability under a uniform policy
 
 
 def count_auditable_samples(shard: Shard) -> IntArray:
-    """How many of the last samples of each game can be searched again, [games].
+    """Count how many of the last samples of each game can be searched again, [games].
 
-    StorageError when the shard names settings that no search has.
+    Raises StorageError if the shard's search settings are invalid.
     """
     manifest = shard.manifest
     columns = shard.columns
@@ -49,10 +49,11 @@ def count_auditable_samples(shard: Shard) -> IntArray:
     sims, _, _ = _parse_search_settings(manifest.header.search)
     if sims > SIMS_MAX:
         return np.zeros(len(shard), np.int64)
+
     offsets = counts_to_offsets(columns.counts)
     samples_before = counts_to_offsets(columns.flags & np.uint8(FULL))
-    firsts = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
-    counts: IntArray = np.minimum(LAST_SAMPLES, samples_before[offsets[1:]] - samples_before[firsts])
+    takeover_choices = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
+    counts: IntArray = np.minimum(LAST_SAMPLES, samples_before[offsets[1:]] - samples_before[takeover_choices])
     return counts
 
 
@@ -61,26 +62,38 @@ def audit_by_repeat_search(
 ) -> AuditCounts:
     """Search the last positions of the games first .. last - 1 again with `net`, which the shard names as player.
 
-    StorageError when a game does not replay, or the shard names settings that no search has.
+    Raises StorageError if a game does not replay or the shard's search settings are invalid.
     """
     samples = _AuditSamples.from_samples(shard.samples(first, last), count_auditable_samples(shard))
     if not len(samples.states):
         return AuditCounts()
-    control = NoisyEvaluator(net, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else net
-    one, other = (_RepeatSearchResults.run(shard, samples, evaluator, rng) for evaluator in (net, control))
+
+    control_net = NoisyEvaluator(net, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else net
+    reference = _RepeatSearchResults.run(shard, samples, net, rng)
+    control = _RepeatSearchResults.run(shard, samples, control_net, rng)
+
+    # The control chooses its move as selfplay does: sampled early in a game, and the best one later.
     starts = counts_to_offsets(shard.columns.counts)
-    openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
-    game, number = samples.row_of.T
-    played = shard.columns.choices[starts[game] + number].astype(np.int64)
-    again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
+    opening_lengths = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
+    game, choice = samples.row_of.T
+    shard_moves = shard.columns.choices[starts[game] + choice].astype(np.int64)
+    is_sampled = choice - opening_lengths[game] < reference.drawn_decisions
+    control_moves = np.where(is_sampled, control.drawn, control.best)
     if shard.manifest.may_have_older_net_samples:
-        return AuditCounts(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
-    shard_error = _l1_distance(samples.values, one.values)
-    control_error = _l1_distance(other.values, one.values)
+        choices = _count_unexplained_moves(reference, shard_moves, control_moves)
+        return AuditCounts(choices=choices, rows=len(samples.states))
+
     return AuditCounts(
-        targets=_count_nearer_farther(one.policy_distance(samples.policy), one.policy_distance(other.policy), ROUNDING),
-        values=_count_nearer_farther(shard_error, control_error, ROUNDING),
-        choices=_count_nearer_farther(-one.move_probability(played), -one.move_probability(again)),
+        targets=_count_nearer_farther(
+            reference.policy_distance(samples.policy), reference.policy_distance(control.policy), ROUNDING
+        ),
+        values=_count_nearer_farther(
+            _l1_distance(samples.values, reference.values), _l1_distance(control.values, reference.values), ROUNDING
+        ),
+        # The likelier the reference finds a move, the nearer it is.
+        choices=_count_nearer_farther(
+            -reference.move_probability(shard_moves), -reference.move_probability(control_moves)
+        ),
         rows=len(samples.states),
     )
 
@@ -101,18 +114,19 @@ class _AuditSamples:
     def from_samples(samples: Samples, counts: IntArray) -> "_AuditSamples":
         """The last `counts[game]` samples of each game."""
         game = samples.row_of[:, 0]
-        which = np.flatnonzero(np.searchsorted(game, game, "right") - np.arange(len(game)) <= counts[game])
-        sizes = np.diff(samples.legal.offsets)[which]
+        samples_to_end = np.searchsorted(game, game, "right") - np.arange(len(game))  # 1 for a game's last sample
+        indices = np.flatnonzero(samples_to_end <= counts[game])
+        sizes = np.diff(samples.legal.offsets)[indices]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
-        entries = np.repeat(samples.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
+        entries = np.repeat(samples.legal.offsets[indices] - offsets[:-1], sizes) + np.arange(offsets[-1])
         return _AuditSamples(
-            states=samples.states[which],
+            states=samples.states[indices],
             ids=samples.legal.ids[entries],
             offsets=offsets,
             policy=samples.policy[entries],
-            values=samples.root_value[which],
-            agents=samples.agents[which],
-            row_of=samples.row_of[which],
+            values=samples.root_value[indices],
+            agents=samples.agents[indices],
+            row_of=samples.row_of[indices],
         )
 
 
@@ -121,11 +135,11 @@ class _RepeatSearchResults:
     """What new searches of some samples have found."""
 
     samples: _AuditSamples
-    policy: Float32Array  # as a shard would have it
+    policy: Float32Array  # rounded as in a shard
     values: Float32Array
     best: IntArray
     drawn: IntArray
-    drawn_decisions: int  # of a game are drawn, later ones are the best
+    drawn_decisions: int  # this many decisions after the opening are sampled; later ones are the best
 
     @staticmethod
     def run(
@@ -141,26 +155,30 @@ class _RepeatSearchResults:
         if shard.manifest.header.search.get("find_wins") and is_small_enough_to_solve(key):
             batch = GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states)
             roots = override_with_wins(roots, batch, slots)
-        packed = np.concatenate([quantize_policy(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
+
+        packed = np.concatenate([quantize_policy(roots.target[start:end]) for start, end in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
         policy = dequantize_policy(packed, samples.offsets)
         return _RepeatSearchResults(samples, policy, values, roots.best, roots.drawn, drawn_decisions)
 
     def policy_distance(self, policy: Float32Array) -> npt.NDArray[np.float64]:
-        """How far another policy is from this one, by sample."""
+        """Return the L1 distance between another policy and this one, for each sample."""
         errors = np.abs(policy.astype(np.float64) - self.policy)
         distance: npt.NDArray[np.float64] = np.add.reduceat(errors, self.samples.offsets[:-1])
         return distance
 
-    def move_probability(self, chosen: IntArray) -> Float32Array:
-        """The probability of a decision of each sample in this policy."""
-        row_of = np.repeat(np.arange(len(chosen)), np.diff(self.samples.offsets))
-        found: Float32Array = self.policy[self.samples.ids == chosen[row_of]]
-        return found
+    def move_probability(self, moves: IntArray) -> Float32Array:
+        """Return the probability that this policy gives to one move of each sample."""
+        row_of = np.repeat(np.arange(len(moves)), np.diff(self.samples.offsets))
+        probabilities: Float32Array = self.policy[self.samples.ids == moves[row_of]]
+        return probabilities
 
 
 def _count_unexplained_moves(reference: _RepeatSearchResults, played: IntArray, control: IntArray) -> NearerFarther:
-    """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
+    """Compare moves that an earlier net may have chosen with the control's.
+
+    A move counts against the shard only if the shard's own policy target makes it unlikely, too.
+    """
     samples = reference.samples
     sizes = np.diff(reference.samples.offsets)
     is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
@@ -171,7 +189,8 @@ def _count_unexplained_moves(reference: _RepeatSearchResults, played: IntArray, 
 def _parse_search_settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
     """The simulations, the number of drawn decisions and the other settings that a shard names."""
     try:
-        sims, drawn = int(search["sims"]), int(search["drawn_decisions"])
+        sims = int(search["sims"])
+        drawn = int(search["drawn_decisions"])
         settings = replace(default_settings(search.get("search_version", 1)), **search["search"])
     except (KeyError, TypeError, ValueError, RulesError) as error:
         raise StorageError(
@@ -191,5 +210,5 @@ def _l1_distance(one: Float32Array, other: Float32Array) -> npt.NDArray[np.float
 
 
 def _count_nearer_farther(shard: npt.NDArray[Any], search: npt.NDArray[Any], margin: float = 0.0) -> NearerFarther:
-    """In how many samples the shard is the nearer and the farther one, by more than `margin`."""
+    """Count the samples at which the shard's distance is below the search's, and above it, by over `margin`."""
     return int((shard + margin < search).sum()), int((shard > search + margin).sum())

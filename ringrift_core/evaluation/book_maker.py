@@ -18,48 +18,47 @@ from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, book_stem, p
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import array_layout
 from ringrift_core.players.baselines import to_evaluator_input
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.win_finder import can_win_this_turn
 from ringrift_core.storage import make_folder, write_atomic
 
-OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
+OPENINGS = 1024  # openings per book; more than the blocks of a gate's longest match
 SEED = 1
 CHOICES_MIN = 4
 CHOICES_MAX = 8
 IMBALANCE_MAX = 0.3  # see `win_chance_imbalance`
-SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
+SOLVER_EFFORT = 4096
+LARGE_SOLVER_EFFORT = 256  # large boards have no bitboards, so the solver is slow there
 BATCH_GAMES = 512  # random games tried at a time
 
 
 def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = NEWEST_BOOK) -> Iterator[Opening]:
     """Generate the first `count` openings of the book for a seed."""
     rng = np.random.default_rng([seed, *str(key).encode()])
-    known: set[int] = set()
-    while len(known) < count:
+    seen_hashes: set[int] = set()
+    while len(seen_hashes) < count:
         batch, choices = play_random_openings(key, rng)
         rows = np.flatnonzero(is_usable_opening(batch))
-        for row, name in zip(rows.tolist(), canonical_hashes(batch, rows), strict=True):
-            if (
-                name not in known
-                and len(known) < count
-                and (version == 1 or not has_forced_win_or_loss(batch.copy([row])))
-            ):
-                yield Opening(len(known), choices[row])
-                known.add(name)
+        for row, position_hash in zip(rows.tolist(), canonical_hashes(batch, rows), strict=True):
+            if position_hash in seen_hashes or len(seen_hashes) >= count:
+                continue
+            if version == 1 or not has_forced_win_or_loss(batch.copy([row])):
+                yield Opening(len(seen_hashes), choices[row])
+                seen_hashes.add(position_hash)
 
 
 def play_random_openings(key: ConfigKey, rng: np.random.Generator) -> tuple[GameBatch, list[tuple[int, ...]]]:
-    """Start games with a few random choices and play the forced decisions; return the games and the choices."""
+    """Start games with a few random choices and play the forced decisions. Return the games and the choices."""
     batch = GameBatch.start(key, BATCH_GAMES)
-    wanted = rng.integers(CHOICES_MIN, CHOICES_MAX + 1, BATCH_GAMES)
+    lengths = rng.integers(CHOICES_MIN, CHOICES_MAX + 1, BATCH_GAMES)
     choices: list[list[int]] = [[] for _ in range(BATCH_GAMES)]
     for i in range(CHOICES_MAX):
         draws = rng.random(BATCH_GAMES)
         batch.advance()
-        rows = np.flatnonzero(~batch.over & (wanted > i))
+        rows = np.flatnonzero(~batch.over & (lengths > i))
         for row, choice in zip(rows, play_random_choice(batch, rows, draws[rows]), strict=True):
             choices[row].append(int(choice))
     batch.advance()
@@ -68,10 +67,10 @@ def play_random_openings(key: ConfigKey, rng: np.random.Generator) -> tuple[Game
 
 def is_usable_opening(batch: GameBatch) -> npt.NDArray[np.bool_]:
     """Which games are suitable openings: not over, no swap on offer, and balanced, [batch]."""
-    good: npt.NDArray[np.bool_] = ~batch.over & (batch.states[:, at.SWAP_OPEN] == 0)
-    rows = np.flatnonzero(good)
-    good[rows] = win_chance_imbalance(batch, rows) <= IMBALANCE_MAX
-    return good
+    is_usable: npt.NDArray[np.bool_] = ~batch.over & (batch.states[:, array_layout.SWAP_OPEN] == 0)
+    rows = np.flatnonzero(is_usable)
+    is_usable[rows] = win_chance_imbalance(batch, rows) <= IMBALANCE_MAX
+    return is_usable
 
 
 def has_forced_win_or_loss(game: GameBatch) -> bool:
@@ -92,7 +91,7 @@ def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
         child = game.copy([0])
         child.apply([decision])
         child.advance()
-        if child.over[0] or child.states[0, at.TURN] != game.states[0, at.TURN]:
+        if child.over[0] or child.states[0, array_layout.TURN] != game.states[0, array_layout.TURN]:
             yield child
         else:
             yield from _end_of_turn_positions(child)
@@ -101,12 +100,12 @@ def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
 def win_chance_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
     """Largest relative deviation of a seat's win probability from 1 / players, by the heuristic, [k]."""
     values = HeuristicEvaluator().evaluate(to_evaluator_input(batch, rows)).values.astype(np.float64)
-    worst: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
-    return worst
+    imbalance: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
+    return imbalance
 
 
 def canonical_hashes(batch: GameBatch, rows: IntArray) -> list[int]:
-    """One number per game, [k]; it is equal for positions that a symmetry of the board maps to each other."""
+    """Return a hash for each of these games that is the same for all symmetric images of its position."""
     images = [batch.mapped(np.full(len(rows), i), rows).hashes() for i in range(len(batch.board.symmetries))]
     smallest: list[int] = np.min(images, axis=0).tolist()
     return smallest

@@ -16,11 +16,15 @@ Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
 
 
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
-    """Exact two-sided interval of a share, `won` of `games` independent games; InvalidArgumentError without a game."""
+    """Return the exact two-sided interval of the win rate after winning `won` of `games` independent games.
+
+    Raises InvalidArgumentError if there are no games.
+    """
     if not 0 <= won <= games or games < 1:
         raise InvalidArgumentError(f"cannot compute a win rate from {won} of {games} games")
     if not 0 < confidence < 1:
         raise InvalidArgumentError(f"the confidence level must be between 0 and 1, not {confidence}")
+
     tail = (1 - confidence) / 2
     low = float(betaincinv(won, games - won + 1, tail)) if won else 0.0
     high = float(betaincinv(won + 1, games - won, 1 - tail)) if won < games else 1.0
@@ -28,24 +32,28 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
 
 
 def block_win_rate_interval(counts: Sequence[int], confidence: float = CONFIDENCE) -> tuple[float, float]:
-    """Two-sided interval of the mean win rate; counts[k]: number of blocks with k of P games won, [P + 1].
+    """Return the two-sided confidence interval of a win rate that was measured in blocks of P games.
 
-    This is Wilson's interval for the effective number of independent games: all games divided by the design effect.
-    Student's quantile accounts for the estimated variance.
+    `counts[k]` is the number of blocks with k wins, [P + 1]. This is Wilson's interval for the effective number of
+    independent games. Student's quantile accounts for the estimated variance.
     """
     effect = design_effect(counts)
-    games = len(counts) - 1
-    number = float(sum(counts))
-    mean = float(np.array(counts, np.float64) @ (np.arange(games + 1) / games)) / number
-    return wilson_interval(mean, number * games / effect, max(number - 1, 1), confidence)
+    games_per_block = len(counts) - 1
+    block_count = float(sum(counts))
+    shares = np.arange(games_per_block + 1) / games_per_block
+    mean = float(np.array(counts, np.float64) @ shares) / block_count
+    effective_games = block_count * games_per_block / effect
+    return wilson_interval(mean, effective_games, max(block_count - 1, 1), confidence)
 
 
 def wilson_interval(mean: float, games: float, freedom: float, confidence: float) -> tuple[float, float]:
     """Wilson's interval for an effective number of games, with Student's quantile for some degrees of freedom."""
-    square = student_quantile((1 + confidence) / 2, freedom) ** 2
-    middle = (mean + square / (2 * games)) / (1 + square / games)
-    half = sqrt(square * (mean * (1 - mean) / games + square / (4 * games * games))) / (1 + square / games)
-    return max(0.0, middle - half), min(1.0, middle + half)
+    t_squared = student_quantile((1 + confidence) / 2, freedom) ** 2
+    middle = (mean + t_squared / (2 * games)) / (1 + t_squared / games)
+    half_width = sqrt(t_squared * (mean * (1 - mean) / games + t_squared / (4 * games * games))) / (
+        1 + t_squared / games
+    )
+    return max(0.0, middle - half_width), min(1.0, middle + half_width)
 
 
 def student_quantile(probability: float, freedom: float) -> float:
@@ -54,19 +62,23 @@ def student_quantile(probability: float, freedom: float) -> float:
 
 
 def design_effect(counts: Sequence[int]) -> float:
-    """The variance of the block shares over that of independent games; `counts` as in `block_win_rate_interval`.
+    """Return the factor by which dependence within blocks inflates the variance of a win rate.
 
-    It is clamped to 1..P, so that an interval is never narrower than for independent games and never has zero width.
-    If all games had the same result, the dependence within a block cannot be estimated, and a block counts as one game.
+    `counts[k]` is the number of blocks with k of P games won. The result is clamped to 1..P, so that an interval is
+    never narrower than for independent games. If all games had the same result, the dependence cannot be estimated, and
+    a block counts as one game.
     """
     blocks = np.array(counts, np.float64)
     games = len(blocks) - 1
-    number = float(blocks.sum())
-    if games < 1 or number < 1 or blocks.min() < 0:
+    block_count = float(blocks.sum())
+    if games < 1 or block_count < 1 or blocks.min() < 0:
         raise InvalidArgumentError(f"cannot compute a win rate from the block counts {list(counts)}")
+
     shares = np.arange(games + 1) / games
-    mean = float(blocks @ shares) / number
-    if number <= 1 or not 0 < mean < 1:
+    mean = float(blocks @ shares) / block_count
+    if block_count <= 1 or not 0 < mean < 1:
         return float(games)
-    variance = float(blocks @ (shares - mean) ** 2) / (number - 1)
-    return min(max(1.0, variance / (mean * (1 - mean) / games)), games)
+
+    variance = float(blocks @ (shares - mean) ** 2) / (block_count - 1)
+    independent_variance = mean * (1 - mean) / games
+    return min(max(1.0, variance / independent_variance), games)

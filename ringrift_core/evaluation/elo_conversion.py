@@ -29,7 +29,10 @@ def win_rate_to_elo(share: float, players: int = 2) -> float:
 
 
 def to_multiplayer_win_rate(share_of_two: float, players: int) -> float:
-    """Convert a two-player share to the share among `players` at the same odds; InvalidArgumentError outside (0, 1)."""
+    """Convert a two-player share to the share among `players` at the same odds.
+
+    Raises InvalidArgumentError outside (0, 1).
+    """
     if players not in PLAYERS:
         raise InvalidArgumentError(f"a game must have 2 to 4 players, not {players}")
     if not 0 < share_of_two < 1:
@@ -38,8 +41,8 @@ def to_multiplayer_win_rate(share_of_two: float, players: int) -> float:
 
 
 def win_rate_after_drop(share: npt.ArrayLike, elo: npt.ArrayLike) -> npt.NDArray[np.float64]:
-    """The share that is left of a share in (0, 1) after a loss of `elo` points; the arguments are broadcast."""
+    """Return the win rate after a player with the win rate `share` loses `elo` points. Arrays are broadcast."""
     share = np.asarray(share, np.float64)
     odds = share / (1 - share) * 10.0 ** (-np.asarray(elo, np.float64) / ELO_SCALE)
-    left: npt.NDArray[np.float64] = odds / (1 + odds)
-    return left
+    new_share: npt.NDArray[np.float64] = odds / (1 + odds)
+    return new_share

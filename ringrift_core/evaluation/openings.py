@@ -21,7 +21,9 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 
 NEWEST_BOOK = 2
-BOOK_BY_SEARCH = {1: 1, 2: 2}  # of gauntlets and canaries, so that version 1 plays the games of earlier releases
+# The book version that gauntlets and canaries use with each search version. Search 1 keeps the book of earlier
+# releases.
+BOOK_BY_SEARCH = {1: 1, 2: 2}
 FOLDER = "books"
 # SHA-256 by file stem. A changed book needs a new version, because stored matches refer to openings by number.
 # A game has no file for a version that leaves its openings unchanged.
@@ -47,7 +49,7 @@ DIGESTS = {
     "square19_3p-v2": "05516bcccb675519e81a3bd0fdb9756936fc34a0a44cee3f15434ca8cb7e179c",
     "square19_4p-v2": "c8e07bfcec4acd1cade3e4580bbde2c0ec1c6b84f1c34d6f7ab25238d787b10e",
 }
-RANDOM_CHOICES = 4  # of a random opening: two turns, as a placement and a move make one
+RANDOM_CHOICES = 4  # length of a random opening: two turns, each a placement and a move
 GAMES_AT_ONCE = 1024  # bounds the memory of random openings
 
 
@@ -55,7 +57,7 @@ GAMES_AT_ONCE = 1024  # bounds the memory of random openings
 class Opening:
     """The first choices of a game, and the number by which stored matches refer to them."""
 
-    number: int  # in the book; without a book, the number of the block
+    number: int  # index in the book; without a book, the number of the block
     choices: tuple[int, ...]
 
 
@@ -69,14 +71,14 @@ class OpeningBook:
 
     @staticmethod
     def of(key: str | ConfigKey, version: int = NEWEST_BOOK) -> "OpeningBook":
-        """Read a configuration's latest book up to a version; StorageError if its file is missing or damaged."""
+        """Read a configuration's latest book up to a version. Raises StorageError if its file is missing or damaged."""
         game = str(ConfigKey.parse(str(key)))
         if not 1 <= version <= NEWEST_BOOK:
             raise InvalidArgumentError(f"unknown opening book version {version}; choose 1 to {NEWEST_BOOK}")
         return _read_book(game, max(number for number in range(1, version + 1) if book_stem(game, number) in DIGESTS))
 
     def draw(self, count: int, seed: int | Sequence[int]) -> tuple[Opening, ...]:
-        """Draw `count` different openings at random; InvalidArgumentError if the book has fewer."""
+        """Draw `count` different openings at random. Raises InvalidArgumentError if the book has fewer."""
         if not 0 < count <= len(self.openings):
             raise InvalidArgumentError(
                 f"the book of {self.key} has {len(self.openings)} openings and none is used twice in a match, so "
@@ -89,9 +91,12 @@ class OpeningBook:
 def choose_openings(
     key: str | ConfigKey, games: int, seed: int, book_version: int = NEWEST_BOOK
 ) -> tuple[tuple[Opening, ...], OpeningBook | None]:
-    """Openings for whole blocks of at least `games` games, and their book; random ones and None if it is too small."""
+    """Return enough openings for at least `games` games, and their book.
+
+    If the book has too few, return random openings and None instead.
+    """
     book = OpeningBook.of(key, book_version)
-    blocks = -(-games // book.key.players)
+    blocks = -(-games // book.key.players)  # rounded up
     if blocks <= len(book.openings):
         return book.draw(blocks, seed), book
     return random_openings(key, blocks, seed), None
@@ -101,44 +106,48 @@ def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = 
     """Make `count` openings of random choices, each from its own seed; they may repeat and may favour a seat."""
     if count < 1:
         raise InvalidArgumentError("a match needs at least one game")
-    made: list[Opening] = []
+
+    openings: list[Opening] = []
     seeds = np.random.default_rng(seed).integers(1, 1 << 31, count)
     for first in range(0, count, GAMES_AT_ONCE):
         part = seeds[first : first + GAMES_AT_ONCE]
-        draws = np.array([np.random.default_rng(own).random(choices) for own in part])
+        draws = np.array([np.random.default_rng(game_seed).random(choices) for game_seed in part])
         batch = GameBatch.start(str(key), len(part))
-        picked: list[list[int]] = [[] for _ in part]
+        choices_by_game: list[list[int]] = [[] for _ in part]
         for i in range(choices):
             batch.advance()
             rows = np.flatnonzero(~batch.over)
             for row, choice in zip(rows, play_random_choice(batch, rows, draws[rows, i]), strict=True):
-                picked[row].append(int(choice))
-        made += [Opening(first + row, tuple(ids)) for row, ids in enumerate(picked)]
-    return tuple(made)
+                choices_by_game[row].append(int(choice))
+        openings += [Opening(first + row, tuple(ids)) for row, ids in enumerate(choices_by_game)]
+    return tuple(openings)
 
 
 def play_random_choice(batch: GameBatch, rows: IntArray, draws: npt.NDArray[np.float64]) -> IntArray:
-    """Play one legal choice in each game of `rows` and return them, [k]; `draws` [k] in [0, 1) selects them."""
+    """Play a random legal choice in each game of `rows`, and return the choices.
+
+    `draws` has one random number in [0, 1) for each of these games.
+    """
     legal = batch.legal(rows)
     picks = legal.offsets[:-1] + (draws * np.diff(legal.offsets)).astype(np.int64)
-    chosen: IntArray = legal.ids[picks].astype(np.int64)
-    batch.apply(chosen, rows)
-    return chosen
+    choices: IntArray = legal.ids[picks].astype(np.int64)
+    batch.apply(choices, rows)
+    return choices
 
 
 def play_openings(batch: GameBatch, openings: Sequence[Opening]) -> list[list[int]]:
-    """Play opening i in game i of a fresh batch; returns every decision played, forced ones included.
+    """Play opening i in game i of a fresh batch. Return every decision played, forced ones included.
 
-    RulesError when an opening has a choice that is not legal.
+    Raises RulesError if an opening has an illegal choice.
     """
     decisions: list[list[int]] = [[] for _ in openings]
     for i in range(max(len(opening.choices) for opening in openings)):
         rows = np.array([row for row, opening in enumerate(openings) if len(opening.choices) > i], np.int64)
         forced = batch.advance(rows)
-        chosen = [openings[row].choices[i] for row in rows]
-        batch.apply(chosen, rows)
+        choices = [openings[row].choices[i] for row in rows]
+        batch.apply(choices, rows)
         for j, row in enumerate(rows):
-            decisions[row] += [*forced[j].tolist(), chosen[j]]
+            decisions[row] += [*forced[j].tolist(), choices[j]]
     return decisions
 
 
@@ -158,6 +167,7 @@ def _read_book(key: str, version: int = 1) -> OpeningBook:
     digest = hashlib.sha256(content).hexdigest()
     if digest != DIGESTS[stem]:
         raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
+
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
     return OpeningBook(ConfigKey.parse(key), OpeningBookRef(name=f"{key} v{version}", sha256=digest), openings)

@@ -55,7 +55,7 @@ ResultT = TypeVar("ResultT", bound=ResultFileBase)
 
 
 def write_named_by_digest(folder: Path, record: ResultFileBase) -> Path:
-    """Write a record under the name of its digest, complete or not at all; return its path."""
+    """Write a record under the name of its digest, complete or not at all. Return its path."""
     content = _serialize(record)
     make_folder(folder)
     path = folder / f"{_digest_stem(content)}.json"
@@ -70,18 +70,24 @@ def record_stem(record: ResultFileBase) -> str:
 
 
 def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
-    """Read a record; StorageError, with `what` as the expected type, if it is invalid, changed or of other rules."""
+    """Read a record of the class `kind`, which error messages call `what`.
+
+    Raises StorageError if the file is invalid, has been changed, or was played under other rules.
+    """
     content = read_bounded(path, size_max)
-    untouched = path.stem == _digest_stem(content)
+    is_unchanged = path.stem == _digest_stem(content)
     try:
-        record = kind.model_validate_json(content if untouched else decode_text(content, str(path)))
+        record = kind.model_validate_json(content if is_unchanged else decode_text(content, str(path)))
     except ValidationError as error:
-        found = error.errors()[0]
-        place = "".join(f"{part}: " for part in (".".join(map(str, found["loc"])),) if part)
-        raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(place + found['msg'])}") from None
+        first_error = error.errors()[0]
+        location = ".".join(map(str, first_error["loc"]))
+        detail = f"{location}: {first_error['msg']}" if location else first_error["msg"]
+        raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(detail)}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
-    if not untouched and path.stem != (stem := record_stem(record)):
+
+    stem = path.stem if is_unchanged else record_stem(record)
+    if stem != path.stem:
         raise StorageError(
             f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
             "without renaming it"

@@ -1,4 +1,8 @@
-"""Jobs: units of work, each in a child process and described by a JSON spec: `python -m ringrift_core.jobs SPEC_FILE`.
+"""Jobs: units of work, each run in a child process: `python -m ringrift_core.jobs SPEC_FILE`.
 
-A job reports on standard output, one JSON object per line; it uses one thread. Open first: spec.py.
+spec.py defines the JSON spec of each kind of job, and __main__.py calls the module that runs it. The learning loop
+consists of selfplay.py, training.py and gauntlet.py. A job sends its reports to standard output, one JSON object per
+line, and polls a `stopped` function so that it can save its work before it exits.
+
+Open first: spec.py.
 """

@@ -40,6 +40,7 @@ def main() -> int:
     lower_priority()
     disable_openmp_spinning()
     numba.set_num_threads(1)
+
     args = parse_arguments()
     try:
         spec = specs.read_spec(args.spec)
@@ -74,7 +75,7 @@ def parse_arguments() -> argparse.Namespace:
 def supervise_ddp_ranks(
     path: Path, spec: specs.TrainingSpec, group: specs.DdpGroupSpec, processes: int, control: JobControl
 ) -> int:
-    """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
+    """Supervise this machine's ranks of a run that may span machines. Return the exit code."""
     if group.helper is not None:
         from ringrift_core.jobs.ddp.helper import DdpHelperSupervisor  # noqa: PLC0415 - imports torch
 
@@ -136,11 +137,13 @@ def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:
     if not can_cache() or is_compiled(kernels):
         ensure_compiled(kernels, write_log_line, control)  # it may have a warning
         return
-    reported, count = None, compile_progress(kernels)[1]
+    _, count = compile_progress(kernels)
+    reported = None
 
     def report_progress() -> bool:
         nonlocal reported
-        if (ready := compile_progress(kernels)[0]) != reported:
+        ready, _ = compile_progress(kernels)
+        if ready != reported:
             reported = ready
             control.emit({"event": "compiling", "compiled": ready, "kernels": count})
         return control()
@@ -151,7 +154,9 @@ def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:
 
 def required_kernels(spec: specs.AnySpec) -> KernelSet:
     """The kernels that a job needs: selfplay without nets needs only `KernelSet.FIRST`."""
-    models = [spec.model, *(it.model for it in spec.opponents)] if isinstance(spec, specs.SelfplaySpec) else []
+    models = (
+        [spec.model, *(opponent.model for opponent in spec.opponents)] if isinstance(spec, specs.SelfplaySpec) else []
+    )
     return KernelSet.FIRST if models and NET_FREE_MODELS.issuperset(models) else KernelSet.ALL
 
 
@@ -161,13 +166,13 @@ def write_log_line(line: str) -> None:
 
 
 def print_fatal_error(reason: str) -> int:
-    """Print in one line why the job cannot run; returns the exit code."""
+    """Print in one line why the job cannot run. Return the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2
 
 
 def report_oom_or_gpu_error(error: Exception, control: JobControl) -> str:
-    """Report an out-of-memory error or a GPU failure to the node; returns the message for the user."""
+    """Report an out-of-memory error or a GPU failure to the node. Return the message for the user."""
     if is_memory_error(error):
         control.emit({"event": OUT_OF_MEMORY_EVENT})
     if not is_gpu_error(error):

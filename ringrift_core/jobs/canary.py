@@ -43,13 +43,13 @@ def run_canary_matches(spec: CanarySpec, emit: EmitReport, stopped: Callable[[],
 
 
 def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
-    """The net and its opponents without duplicates; RulesError or StorageError when one of them cannot play."""
+    """Load the net and its distinct opponents. Raises RulesError or StorageError if one cannot be loaded."""
 
     def agent(text: str) -> Agent:
         return load_agent(text, key, search=spec.search, device=spec.device, deterministic=spec.deterministic)
 
-    named = [name if name in BUILT_IN_PLAYERS else f"{name}:{spec.sims}" for name in spec.opponents]
-    opponents = {one.identity.id: one for one in map(agent, named)}
+    player_names = [name if name in BUILT_IN_PLAYERS else f"{name}:{spec.sims}" for name in spec.opponents]
+    opponents = {opponent.identity.id: opponent for opponent in map(agent, player_names)}
     return agent(f"{spec.model}:{spec.sims}"), list(opponents.values())
 
 
@@ -59,11 +59,14 @@ def play_and_store_match(spec: CanarySpec, model: Agent, opponent: Agent, hooks:
     players = book.key.players
     salt = int(opponent.identity.sha256, 16) >> (256 - DIGEST_SEED_BITS)
     seed = [spec.seed, spec.number, salt]
-    openings = draw_fresh_openings(book, -(-spec.games // players), spec.number, [spec.seed, salt])
+    blocks = -(-spec.games // players)  # rounded up
+    openings = draw_fresh_openings(book, blocks, spec.number, [spec.seed, salt])
+
     series = MatchSeries(PURPOSE, model, opponent, book, openings, seed, hooks)
     games = series.play_all(CHUNK_GAMES)
     ended_at = datetime.now(UTC)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=PURPOSE, now=ended_at))
+
     won = [game.winner == 0 for game in games]
     return {
         "opponent": opponent.identity.sha256,
@@ -76,7 +79,8 @@ def play_and_store_match(spec: CanarySpec, model: Agent, opponent: Agent, hooks:
 
 
 def draw_fresh_openings(book: OpeningBook, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
-    """The openings of canary `number`; InvalidArgumentError when the book has fewer than `count`."""
+    """Draw the openings of canary `number`. Raises InvalidArgumentError if the book has fewer than `count`."""
+    # Successive canaries take successive slices of the shuffled book. Each cycle through it has a new shuffle.
     cycle, index = divmod(number, max(1, len(book.openings) // count))
     first = index * count
     return book.draw(first + count, [*seed, cycle])[first:]

@@ -31,7 +31,9 @@ from ringrift_core.training.replay_window.window_builder import read_window
 from ringrift_core.training.run_files.run_folder import RUN_FILE, WINDOW_FILE
 
 MATCH_GAMES_MAX = 400
-SMALLER, LARGER = "parent", "larger"  # folders of the two runs
+# The folders of the two runs.
+SMALLER = "parent"
+LARGER = "larger"
 
 
 def run_net_size_contest(
@@ -67,7 +69,7 @@ def run_net_size_contest(
 
 
 def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
-    """A match's callback that keeps the run's priority on its GPU: the loop waits for the result."""
+    """Make a match callback that checks for a stop and renews the run's priority on its GPU."""
     lease = GpuPriorityLease()
     check = make_raise_if_stopped(stopped)
 
@@ -142,7 +144,9 @@ def _does_larger_net_win(
 ) -> bool:
     """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
-    smaller, larger = (load_evaluator(str(it.done_report["candidate"]), key, device=spec.device) for it in reports)
+    smaller, larger = (
+        load_evaluator(str(report.done_report["candidate"]), key, device=spec.device) for report in reports
+    )
     result = play_equal_time(key, larger, smaller, MATCH_GAMES_MAX, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})

@@ -22,7 +22,7 @@ from ringrift_core.players.factory import build_player_and_evaluator
 from ringrift_core.training.replay_window.window_builder import read_window
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 
-CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
+CHUNK_BLOCKS = 256  # blocks played between two progress reports; enough to fill the batches of a GPU
 
 
 def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -30,6 +30,7 @@ def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[],
     try:
         diverged = _train_arm_nets(spec, emit, stopped) if spec.runs else []
         openings = choose_openings(spec)
+        # a diverged variant wins no game in any block
         forfeit = [spec.blocks] + [0] * ConfigKey.parse(spec.game).players
         counts = [
             forfeit if arm in diverged else _play_variant_vs_base(spec, arm, openings, emit, stopped)
@@ -42,7 +43,7 @@ def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[],
 
 
 def choose_openings(spec: ExperimentTrialSpec) -> tuple[Opening, ...]:
-    """Openings that no other trial of the experiment plays; random ones if the book is too small for all trials."""
+    """Choose openings that no other trial of the experiment plays, or random ones if the book is too small."""
     book = OpeningBook.of(spec.game)
     if spec.trials * spec.blocks <= len(book.openings):
         return draw_fresh_openings(book, spec.blocks, spec.number, [spec.seed])
@@ -50,7 +51,7 @@ def choose_openings(spec: ExperimentTrialSpec) -> tuple[Opening, ...]:
 
 
 def _train_arm_nets(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> list[int]:
-    """Train a net for each arm; returns the variants that diverged."""
+    """Train a net for each arm. Return the variants that diverged."""
     from ringrift_core.jobs.ddp.process_group import join_process_group  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.jobs.training import train_on_rank  # noqa: PLC0415
 
@@ -83,12 +84,13 @@ def _train_arm_nets(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callab
 def _play_variant_vs_base(
     spec: ExperimentTrialSpec, arm: int, openings: Sequence[Opening], emit: EmitReport, stopped: Callable[[], bool]
 ) -> list[int]:
-    """Play a variant against copies of the base; returns its block counts."""
+    """Play a variant against copies of the base. Return its block counts."""
     key = ConfigKey.parse(spec.game)
-    (variant, variant_net), (base, base_net) = (
-        build_player_and_evaluator(spec.players[side], key, np.random.default_rng([spec.seed, spec.number, side]))
-        for side in (arm, 0)
-    )
+    variant_rng = np.random.default_rng([spec.seed, spec.number, arm])
+    base_rng = np.random.default_rng([spec.seed, spec.number, 0])
+    variant, variant_net = build_player_and_evaluator(spec.players[arm], key, variant_rng)
+    base, base_net = build_player_and_evaluator(spec.players[0], key, base_rng)
+
     # Compiling only one of two nets would decide a match at equal time.
     check = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
     lease = GpuPriorityLease()

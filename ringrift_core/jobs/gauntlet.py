@@ -55,17 +55,22 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
     validate_opponents(candidate, opponents)
     stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
     make_writable_folder(spec.out)
-    job = job_fingerprint(spec, candidate, opponents)
-    with ChunkJournal(spec.work / CHUNKS_FILE, job, datetime.now(UTC)) as chunks, open_game_recorder(spec) as games:
-        hooks = SeriesHooks(chunks, make_raise_if_stopped(stopped), games)
+
+    fingerprint = job_fingerprint(spec, candidate, opponents)
+    with (
+        ChunkJournal(spec.work / CHUNKS_FILE, fingerprint, datetime.now(UTC)) as journal,
+        open_game_recorder(spec) as recorder,
+    ):
+        hooks = SeriesHooks(journal, make_raise_if_stopped(stopped), recorder)
         helpers = _HelperPartReporter(emit)
         gauntlet = GameGauntlet(key, gauntlet_settings(spec), spec.out, hooks, helpers.make_helper_hooks(spec))
-        if chunks.game_count:
-            emit({"event": "resumed", "games": chunks.game_count})
-        now = chunks.started_at
+        if journal.game_count:
+            emit({"event": "resumed", "games": journal.game_count})
+
+        now = journal.started_at  # survives a restart, so that a resumed job writes the same files
         qualification = None
         try:
-            champion = next((one.agent for one in opponents if one.role == "champion"), None)
+            champion = next((opponent.agent for opponent in opponents if opponent.role == "champion"), None)
             if champion is not None and spec.qualify_games:
                 qualification = play_qualification(spec, candidate, champion, hooks, now)
                 emit({"event": "qualified", **qualification})
@@ -74,6 +79,7 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
             emit({"event": "stopped"})
             return
         stem = store_result(spec, result)
+
     emit(
         {
             "event": "done",
@@ -90,20 +96,23 @@ def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], boo
 
 
 def store_result(spec: GauntletSpec, result: GauntletResult) -> str:
-    """Write as much of a result as the spec allows; returns its name."""
-    others = tuple(matchup for matchup in result.rows if matchup.opponent not in ABLATIONS)
-    if spec.store_ablations or others == result.rows:
+    """Write a result and return its name. Unless `spec.store_ablations` is set, the ablations are left out."""
+    plain_matchups = tuple(matchup for matchup in result.rows if matchup.opponent not in ABLATIONS)
+    if spec.store_ablations or plain_matchups == result.rows:
         return write_gauntlet(spec.out, result).stem
-    if all(matchup.passes for matchup in others) and not result.rows[-1].passes:
+    if all(matchup.passes for matchup in plain_matchups) and not result.rows[-1].passes:
         return record_stem(result)  # no file: without the failed ablation it would read as a pass
-    readable = result.model_copy(update={"rows": others, "form": oldest_format(result.candidate, others)})
-    return write_gauntlet(spec.out, readable).stem
+    compatible_result = result.model_copy(
+        update={"rows": plain_matchups, "form": oldest_format(result.candidate, plain_matchups)}
+    )
+    return write_gauntlet(spec.out, compatible_result).stem
 
 
 def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
-    """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
+    """Load the candidate and its opponents. Raises RulesError or StorageError if a net cannot be loaded."""
     champion = None if spec.champion is None else _load_agent(spec, spec.champion)
-    candidate, *anchors = (_load_agent(spec, path) for path in (spec.candidate, *spec.anchors))
+    candidate = _load_agent(spec, spec.candidate)
+    anchors = [_load_agent(spec, path) for path in spec.anchors]
     return candidate, gauntlet_opponents(key, champion, anchors)
 
 
@@ -115,25 +124,25 @@ def _load_agent(spec: GauntletSpec, net: Path) -> Agent:
 
 
 def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
-    """The gauntlet's settings from a spec; InvalidArgumentError when they do not fit together."""
+    """Build the gauntlet's settings from a spec. Raises InvalidArgumentError if they contradict each other."""
     return GauntletSettings(
-        spec.seed,
-        spec.games,
-        spec.games_max,
-        spec.candidate_number,
-        spec.rates.to_gate_thresholds,
-        BOOK_BY_SEARCH[spec.search],
+        seed=spec.seed,
+        games=spec.games,
+        games_max=spec.games_max,
+        candidate_number=spec.candidate_number,
+        thresholds=spec.rates.to_gate_thresholds,
+        book=BOOK_BY_SEARCH[spec.search],
         ablations=spec.no_net_baseline,
     )
 
 
 def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
-    """Identifies the job, wherever its files are; saved chunks of a job with another fingerprint are discarded."""
+    """Return bytes that identify the job wherever its files are. Only chunks saved with them are resumed."""
     gauntlet = GameGauntlet(ConfigKey.parse(spec.game), gauntlet_settings(spec), spec.out)
     matchups = gauntlet.matchup_order(candidate, opponents)
     fields = {
         "spec": spec.model_dump(mode="json", exclude={*RELOCATABLE_FIELDS, "no_net_baseline", "store_ablations"}),
-        "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in matchups)],
+        "agents": [candidate.identity.id, *(f"{opponent.role} {opponent.agent.identity.id}" for opponent in matchups)],
         "book": OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,
         "chunk_games": CHUNK_GAMES,
@@ -149,7 +158,7 @@ class _HelperPartReporter:
         self.parts_used = 0  # chunks used instead of being played here
 
     def make_helper_hooks(self, spec: GauntletSpec) -> HelperHooks:
-        """The helpers in the spec's `parts` file; NO_HELPERS when it names no such file."""
+        """Return hooks that use the parts listed in `spec.parts`, or NO_HELPERS if the spec has no such file."""
         if spec.parts is None:
             return NO_HELPERS
         source = FileChunkSource(spec.parts, self._report_refused_part)
@@ -173,24 +182,26 @@ def chunk_started_report(started: ChunkStarted) -> dict[str, object]:
 def play_qualification(
     spec: GauntletSpec, candidate: Agent, champion: Agent, hooks: SeriesHooks, now: datetime
 ) -> dict[str, object]:
-    """Play and store the qualification match against the champion; returns its report.
-
-    `elo` follows from the share of wins, moved half a game away from 0 and 1 so that it stays finite.
-    """
+    """Play and store the qualification match against the champion, and return its report."""
     book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     seed = [spec.seed, QUALIFICATION_SEED]
-    openings = book.draw(-(-spec.qualify_games // players), seed)
+    blocks = -(-spec.qualify_games // players)  # rounded up
+    openings = book.draw(blocks, seed)
     series = MatchSeries(QUALIFICATION, candidate, champion, book, openings, seed, hooks)
     games = series.play_all(CHUNK_GAMES)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=QUALIFICATION, now=now))
+
     wins = series.result(games).wins[0]
-    half = 0.5 / len(games)
+    share = wins / len(games)
+    # Keep the share half a game away from 0 and 1, so that its Elo is finite.
+    half_game = 0.5 / len(games)
+    clamped_share = min(max(share, half_game), 1 - half_game)
     return {
         "games": len(games),
         "wins": wins,
-        "share": wins / len(games),
-        "elo": round(win_rate_to_elo(min(max(wins / len(games), half), 1 - half), players), 1),
+        "share": share,
+        "elo": round(win_rate_to_elo(clamped_share, players), 1),
         "candidate": candidate.identity.sha256,
         "champion": champion.identity.sha256,
         "match": path.stem,

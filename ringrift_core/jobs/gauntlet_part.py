@@ -23,28 +23,36 @@ from ringrift_core.storage import make_writable_folder
 
 
 def run_gauntlet_part(spec: GauntletPartSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
-    """Play the chunks at once, or until `stopped()`; InvalidArgumentError when the gauntlet has no such chunks.
+    """Play the chunks at once, or until `stopped()`. Raises InvalidArgumentError if the gauntlet has no such chunks.
 
     `emit` gets a device report and then a done or a stopped one.
     """
-    whole = spec.gauntlet
-    key = ConfigKey.parse(whole.game)
-    candidate, opponents = load_gauntlet_agents(whole, key)
+    gauntlet_spec = spec.gauntlet
+    key = ConfigKey.parse(gauntlet_spec.game)
+    candidate, opponents = load_gauntlet_agents(gauntlet_spec, key)
     make_writable_folder(spec.out)
     stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
-    gauntlet = GameGauntlet(key, gauntlet_settings(whole), spec.out, SeriesHooks(beat=make_raise_if_stopped(stopped)))
+    gauntlet = GameGauntlet(
+        key, gauntlet_settings(gauntlet_spec), spec.out, SeriesHooks(beat=make_raise_if_stopped(stopped))
+    )
     matchups = gauntlet.matchup_order(candidate, opponents)
-    ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()
-    if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
+
+    # A part must begin and end where chunks of its matchup do.
+    chunks = gauntlet.chunks(matchups[spec.row].role) if spec.row < len(matchups) else ()
+    boundaries = {block for chunk in chunks for block in chunk}
+    if spec.first >= spec.last or not boundaries >= {spec.first, spec.last}:
         raise InvalidArgumentError(
             f"invalid job: match {spec.row} of the gauntlet has no chunk with blocks {spec.first} to {spec.last - 1}"
         )
+
     series = gauntlet.series(spec.row, candidate, matchups[spec.row])
     try:
         games = series.play(spec.first, spec.last)
     except JobStopped:
         emit({"event": "stopped"})
         return
-    path = write_match(spec.out, series.match(games, seed=whole.seed, purpose=PART_PURPOSE, now=datetime.now(UTC)))
+    path = write_match(
+        spec.out, series.match(games, seed=gauntlet_spec.seed, purpose=PART_PURPOSE, now=datetime.now(UTC))
+    )
     blob, _ = hash_file_chunks(path)
     emit({"event": "done", "sha256": blob.sha256, "games": len(games)})

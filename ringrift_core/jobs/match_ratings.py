@@ -13,7 +13,7 @@ from ringrift_core.evaluation.ratings.joint_fit import fit_ratings
 from ringrift_core.evaluation.ratings.outcomes import GameTally, tally_one_config
 from ringrift_core.game.config_key import ConfigKey
 
-MATCH_BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
+MATCH_BYTES_MAX = 32 << 20  # the most that is read: about 30,000 games on a small board, or seconds of work
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ def rate_recent_matches(
 
 
 def tally_recent_matches(folder: Path, key: ConfigKey, bytes_max: int = MATCH_BYTES_MAX) -> GameTally | None:
-    """Count the latest readable matches of a configuration; None if there are none.
+    """Count the latest readable matches of a configuration. Return None if there are none.
 
     Only the latest `bytes_max` of match files are read: the folder grows without limit, the work for a report must not.
     """
@@ -39,7 +39,7 @@ def tally_recent_matches(folder: Path, key: ConfigKey, bytes_max: int = MATCH_BY
 
 
 def compute_rating_dicts(tally: GameTally | None, search: int) -> list[dict[str, object]]:
-    """Ratings from all games, best first. Nets are listed with one search version only, so that they are comparable."""
+    """Fit ratings to all games, best first. To be comparable, only agents with one search version are listed."""
     if tally is None:
         return []
     try:
@@ -47,6 +47,7 @@ def compute_rating_dicts(tally: GameTally | None, search: int) -> list[dict[str,
     except RingriftError as error:
         logger.warning("cannot compute the ratings: %s", error)
         return []
+    agents = [tally.agents[rating.agent] for rating in ratings]
     return [
         {
             "sha256": agent.sha256,
@@ -60,8 +61,8 @@ def compute_rating_dicts(tally: GameTally | None, search: int) -> list[dict[str,
             "wins": rating.wins,
             "link": rating.link.value,
         }
-        for rating in ratings
-        if (agent := tally.agents[rating.agent]).uses_default_search(search)
+        for rating, agent in zip(ratings, agents, strict=True)
+        if agent.uses_default_search(search)
     ]
 
 
@@ -76,12 +77,12 @@ def _read_recent_matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
 
 def _recent_match_files(folder: Path, bytes_max: int) -> Iterator[Path]:
     try:
-        files = [(it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in list_rated_files(folder)]
+        files = [(path.stat().st_mtime_ns, path.name, path.stat().st_size) for path in list_rated_files(folder)]
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
-    left = bytes_max
+    bytes_left = bytes_max
     for _, name, size in sorted(files, reverse=True):
-        left -= size
-        if left < 0:
+        bytes_left -= size
+        if bytes_left < 0:
             return
         yield folder / name

@@ -1,4 +1,4 @@
-"""`python -m ringrift_core.jobs.moved_training SPEC_FILE COPY`: continues a run begun on another machine.
+"""`python -m ringrift_core.jobs.moved_training SPEC_JSON ARCHIVE`: continues a run begun on another machine.
 
 It unpacks the run's archive into the folder of a spec, if the job of that spec can continue from it. The archive comes
 from another node, so a separate process reads it.
@@ -20,7 +20,7 @@ from ringrift_core.training.run_files.migration_archive import unpack_run
 def restore_run_archive(spec: TrainingSpec, copy: Path) -> None:
     """Replace the run in the folder of a spec by the one in an archive.
 
-    StorageError or RulesError, and the folder is as it was, when the archive is damaged or of another run.
+    If the archive is damaged or from another run, raise StorageError or RulesError and leave the folder unchanged.
     """
     staging = spec.out.with_name(f"{TEMP_PREFIX}{spec.out.name}")
     shutil.rmtree(staging, ignore_errors=True)

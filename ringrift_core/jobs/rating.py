@@ -31,7 +31,7 @@ from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "rating"  # stored with the matches
 BOOK = BOOK_BY_SEARCH[LADDER_SEARCH]
-SHARE_MAX = 0.99  # of the progress; the number of games is known only at the end
+SHARE_MAX = 0.99  # cap on the reported progress, because the number of games is known only at the end
 
 
 def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -41,6 +41,7 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
     if bundled not in opponents:
         raise InvalidArgumentError(f"{spec.bundled} is not on this release's ladder; use {NEWEST_EXPERT}, or upgrade")
     opponents |= {f"{link.net}:{NET_SIMS}": link for link in spec.links}
+
     model = _load_agent(spec, f"{spec.model}:{NET_SIMS}")
     make_writable_folder(spec.out)
     beat = make_raise_if_stopped(DeviceReporter(stopped, emit, [model.evaluator]))
@@ -54,7 +55,8 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
         except JobStopped:
             emit({"event": "stopped"})
             return
-        stored = list(matches.store(journal.started_at))
+        match_reports = list(matches.store(journal.started_at))
+
     emit(
         {
             "event": "done",
@@ -63,7 +65,7 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
             "games": matches.game_count,
             "vs_bundled": matches.bundled_result(bundled).model_dump(),
             "fails_no_net_baseline": fails_baseline,
-            "matches": stored,
+            "matches": match_reports,
         }
     )
 
@@ -86,13 +88,14 @@ class _RatingMatches:
         return sum(len(games) for _, games in self._matches.values())
 
     def play_chunk(self, opponent: str) -> list[int]:
-        """Play the next games against an opponent; returns the block counts of all games against it."""
+        """Play the next games against an opponent. Return the block counts of all games against it."""
         if opponent not in self._matches:
             self._matches[opponent] = self._create_series(opponent), []
         series, games = self._matches[opponent]
         first = len(games) // self._players
         last = first + series.chunks_at_once * (CHUNK_GAMES // self._players)
         games += series.play(first, min(last, len(series.openings)))
+
         result = series.result(games)
         stage = f"rating against {series.other.identity.name}: {result.wins[0]} of {len(games)} games won"
         share = min(SHARE_MAX, self.game_count / ((1 + NEAREST) * self._spec.games))
@@ -124,7 +127,8 @@ class _RatingMatches:
     def _create_series(self, opponent: str) -> MatchSeries:
         agent = _load_agent(self._spec, opponent)
         seed = [self._spec.seed, *agent.identity.id.encode()]
-        openings = self._book.draw(-(-self._spec.games // self._players), seed)
+        blocks = -(-self._spec.games // self._players)  # rounded up
+        openings = self._book.draw(blocks, seed)
         return MatchSeries(agent.identity.id, self._model, agent, self._book, openings, seed, self._hooks)
 
 

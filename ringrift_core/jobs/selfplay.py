@@ -40,7 +40,7 @@ from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
-FIRST_SHARD_AGE_S = 1.0  # in an empty folder, so that a new user soon sees games being counted
+FIRST_SHARD_AGE_S = 1.0  # an empty folder gets its first shard this early, so that a new user soon sees games
 REPORT_EVERY_S = 1.0
 
 logger = logging.getLogger(__name__)
@@ -50,49 +50,51 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
     """Run the job until its games are played or `stopped()`; `emit` gets device, progress, shard and done reports."""
     key = ConfigKey.parse(spec.game)
     reloader = NetReloader(spec, key)
-    names = [reloader.model, *(opponent.model for opponent in spec.opponents)]
-    models = [load_evaluator(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
+    models = _load_models(spec, key, reloader.model)
     by_net = models[0].sha256 not in NET_FREE_DIGESTS
     settings = selfplay_settings(spec, by_net=by_net)
     unfinished_dir = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
-    slots = spec.slots or models[0].batch
-    slots = min(slots, spec.games or slots)
+    slots = _count_slots(spec, models[0])
     seats = [build_seat_info(model, spec) for model in models]
     reporter = DeviceReporter(stopped, emit, models, may_compile=spec.may_compile)
+
     with open_game_recorder(spec, seats) as recorder:
         evaluators = [model.evaluator for model in models]
         selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=recorder)
-        may_tune = by_net and not spec.slots and not spec.deterministic  # the number of concurrent games
+        may_tune = by_net and not spec.slots and not spec.deterministic
         tuner = make_concurrency_tuner(spec, models[0], settings, slots) if may_tune else None
         if tuner is not None:
             selfplay.playing_max = tuner.count
         writer = ShardWriter(spec, key, models, settings, selfplay, emit)
         if unfinished_dir is not None:
-            players = [model.sha256 for model in models]
-            with suppress(RulesError):  # then they are lost
-                selfplay.resume(claim_unfinished(unfinished_dir, key, players, datetime.now(UTC).timestamp()))
-        reported = monotonic()
-        pause = SelfplayPauser()
+            _resume_unfinished_games(unfinished_dir, key, models, selfplay)
+
+        reported_at = monotonic()
+        pauser = SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
-        for games in pause.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
+        # The pauser's generator gets no name, so that leaving the loop closes it and frees its slot on the GPU.
+        for games in pauser.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
-            if monotonic() - reported >= REPORT_EVERY_S:
-                reported = monotonic()
+            if monotonic() - reported_at >= REPORT_EVERY_S:
+                reported_at = monotonic()
                 if tuner is not None:
                     counters = selfplay.search.counters
-                    selfplay.playing_max = tuner.recompute_limit(pause.unpaused_time_s(), counters.evaluated)
-                state = {"paused": pause.is_paused, "slots": selfplay.playing_max}
+                    selfplay.playing_max = tuner.recompute_limit(pauser.unpaused_time_s(), counters.evaluated)
+                state = {"paused": pauser.is_paused, "slots": selfplay.playing_max}
                 emit(build_totals_report("progress", selfplay, writer) | state)
                 writer.pack_spool_if_due()
                 if (model := reloader.reload_if_changed(models[0])) is not None:
-                    writer.flush()  # credited to the players that played them
+                    writer.flush()  # finished games are credited to the old net
                     if model.evaluator is not models[0].evaluator:
                         reporter = DeviceReporter(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
-                    models[0], seats[0] = model, build_seat_info(model, spec)
-                    selfplay.change([it.evaluator for it in models])
+                    models[0] = model  # the writer shares this list
+                    seats[0] = build_seat_info(model, spec)  # and the recorder shares this one
+                    selfplay.change([player.evaluator for player in models])
                     emit({"event": "net", "model": model.sha256})
-            if stopped() if pause.is_paused else reporter():  # `reporter` may compile and time the net
+            should_stop = stopped() if pauser.is_paused else reporter()  # `reporter` may compile and time the net
+            if should_stop:
                 break
+
     writer.flush()
     writer.pack_spool_if_due(force=True)
     if unfinished_dir is not None:
@@ -100,15 +102,33 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
     emit(build_totals_report("done", selfplay, writer))
 
 
+def _load_models(spec: SelfplaySpec, key: ConfigKey, learner: str) -> list[NamedEvaluator]:
+    """Load the table of players: the learner, then its opponents."""
+    names = [learner, *(opponent.model for opponent in spec.opponents)]
+    return [load_evaluator(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
+
+
+def _count_slots(spec: SelfplaySpec, learner: NamedEvaluator) -> int:
+    """Return the most games that the job plays at once: by default, one batch of the learner."""
+    slots = spec.slots or learner.batch
+    return min(slots, spec.games) if spec.games else slots
+
+
+def _resume_unfinished_games(folder: Path, key: ConfigKey, models: list[NamedEvaluator], selfplay: Selfplay) -> None:
+    players = [model.sha256 for model in models]
+    with suppress(RulesError):  # games that do not replay are dropped
+        selfplay.resume(claim_unfinished(folder, key, players, datetime.now(UTC).timestamp()))
+
+
 def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
     try:
         write_unfinished(folder, selfplay.unfinished(), writer.shard_header())
-    except (StorageError, InvariantError) as error:  # no space, or too many
+    except (StorageError, InvariantError) as error:  # the disk is full, or the games exceed one shard
         logger.warning("the unfinished games are lost: %s", error)
 
 
 def build_seat_info(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
-    """A player as recorded games describe it."""
+    """Describe a player for recorded games."""
     return SeatInfo(
         name=player.name, sha256=player.sha256, version=player.version, sims=spec.sims, search=spec.search_version
     )
@@ -118,20 +138,20 @@ def make_concurrency_tuner(
     spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int
 ) -> ConcurrentGameLimit:
     """The controller that decides how many games the job plays at the same time."""
-    each = positions_per_game(ConfigKey.parse(spec.game), settings)
-    return ConcurrentGameLimit(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
+    positions = positions_per_game(ConfigKey.parse(spec.game), settings)
+    return ConcurrentGameLimit(slots, positions, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
 
 
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
-    """The selfplay settings from a spec; `by_net`: a net evaluates the positions."""
-    cheap, share = spec.playout_cap
+    """Build the selfplay settings from a spec. `by_net` says whether a net evaluates the positions."""
+    cheap_sims, full_share = spec.playout_cap
     version = spec.search_version
     sims = spec.sims
     search = selfplay_search_settings(version, sims, spec.target_weight) if by_net else GumbelSettings()
     return SelfplaySettings(
         sims=sims,
-        cheap_sims=cheap,
-        full_share=share,
+        cheap_sims=cheap_sims,
+        full_share=full_share,
         opening_max=spec.opening_max,
         drawn_decisions=spec.drawn_decisions,
         opponent_shares=tuple(opponent.share for opponent in spec.opponents),
@@ -140,7 +160,7 @@ def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
 
 
 def game_numbers(spec: SelfplaySpec) -> Iterator[int]:
-    """The numbers of the job's games."""
+    """Return the numbers of the job's games, without end if `spec.games` is 0."""
     numbers = itertools.count(spec.first, spec.stride)
     return itertools.islice(numbers, spec.games) if spec.games else numbers
 
@@ -174,18 +194,23 @@ class ShardWriter:
         selfplay: Selfplay,
         emit: EmitReport,
     ) -> None:
-        """Call `flush` before changing the list of `players`."""
+        """Create the writer. It keeps the list `players`, so call `flush` before changing that list."""
         self._spec = spec
         self._key = key
         self._players = players
         self._search = settings.to_record()
         self._selfplay = selfplay
-        self._evaluations = 0  # already counted in written shards
+        self._evaluations = 0  # evaluations already counted in written shards
         self._emit = emit
         self._pending: list[PlayedGame] = []
-        self._written_at = monotonic()  # the last shard
+        self._written_at = monotonic()  # when the last shard was written
         self._age_s = spec.shard_seconds if any(spec.out.glob("*")) else min(FIRST_SHARD_AGE_S, spec.shard_seconds)
-        self.shards = self.games = self.samples = self.size_bytes = 0
+
+        # Totals of the written shards.
+        self.shards = 0
+        self.games = 0
+        self.samples = 0
+        self.size_bytes = 0
 
     def add(self, games: list[PlayedGame]) -> None:
         """Add finished games; writes a shard when it is due."""
@@ -229,6 +254,7 @@ class ShardWriter:
         with nullcontext() if spool is None else lock_spool(spool):
             path = write_shard(spool or self._spec.out, games, header)
             manifest = read_manifest(path)
+
         self._age_s = self._spec.shard_seconds
         self._evaluations += header.evaluations
         self.shards += 1

@@ -34,13 +34,13 @@ from ringrift_core.storage import read_bounded
 from ringrift_core.text_normalization import normalize_keyword
 
 SPEC_BYTES_MAX = 1 << 20
-PLAYOUT_CAP_SIMS_MIN = 32  # simulations from which on some searches are cheap ones (playout-cap randomisation)
+PLAYOUT_CAP_SIMS_MIN = 32  # from this many simulations on, some searches are cheap (playout-cap randomisation)
 FULL_SEARCH_SHARE = 0.3  # share of full searches in that case
 CHEAP_SIMS_DIVISOR = 4  # a full search has this many times the simulations of a cheap one
 
 
 def validate_game_name(value: str) -> str:
-    """The value, if it is a config key; otherwise a RulesError, which pydantic passes on unchanged."""
+    """Return the value if it is a config key. Otherwise raise RulesError, which pydantic passes on unchanged."""
     ConfigKey.parse(value)
     return value
 
@@ -69,7 +69,7 @@ class GameRecordingSpec(BaseSpec):
     """Where a job records some of its games with their search data (docs/formats/recorded-game.md)."""
 
     folder: Path
-    bytes_max: Annotated[int, Field(ge=1)]  # for the games of this kind; the oldest are deleted
+    bytes_max: Annotated[int, Field(ge=1)]  # space for the games of this kind; the oldest are deleted
 
 
 class SelfplaySpec(BaseSpec):
@@ -82,21 +82,21 @@ class SelfplaySpec(BaseSpec):
     seed: Seed
     games: Annotated[int, Field(ge=0)] = 0  # 0: until it is stopped
     first: Annotated[int, Field(ge=0)] = 0  # number of the first game
-    stride: Annotated[int, Field(ge=1)] = 1  # between the numbers of this job's games
+    stride: Annotated[int, Field(ge=1)] = 1  # difference between successive game numbers
     sims: Annotated[int, Field(ge=0, le=100_000)] = 16
     cheap_sims: Annotated[int, Field(ge=0, le=100_000)] | None = None  # None: a quarter of sims
     full_share: Annotated[float, Field(gt=0, le=1)] | None = None  # None: 1 below 32 simulations, else 0.3
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Annotated[int, Field(ge=0)] = 20
     find_wins: bool = False  # accepted and ignored
-    search_version: SearchVersion = 1  # of a net
-    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # of search version 2; None: its default
+    search_version: SearchVersion = 1  # applies only if `model` is a net
+    target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # for search version 2; None: its default
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
-    memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # to choose `slots` by; None: no limit
+    memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # limits the games in play if `slots` is None
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`
-    pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # between two batches of `spool`; None: a minute
+    pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # interval for packing `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
     record: GameRecordingSpec | None = None  # None: no game is recorded with search data
@@ -116,28 +116,30 @@ class SelfplaySpec(BaseSpec):
 
 
 def resolve_playout_cap(sims: int, cheap_sims: int | None, full_share: float | None) -> tuple[int, float]:
-    """Simulations of a cheap search, and the share of full ones; None: the default for this many simulations."""
+    """Return the simulations of a cheap search and the share of full searches, with defaults for None."""
     if full_share is None:
         full_share = 1.0 if sims < PLAYOUT_CAP_SIMS_MIN else FULL_SEARCH_SHARE
-    return (sims // CHEAP_SIMS_DIVISOR if cheap_sims is None else cheap_sims), full_share
+    if cheap_sims is None:
+        cheap_sims = sims // CHEAP_SIMS_DIVISOR
+    return cheap_sims, full_share
 
 
 class LargerRivalNetSpec(BaseSpec):
     """A larger net that is trained as well."""
 
     size: str
-    kept: Path  # the net itself, from one contest that it has lost to the next
+    kept: Path  # where the larger net is kept after a lost contest, for the next one
 
 
 class DdpGroupSpec(BaseSpec):
     """Lets a run use several machines through torch.distributed."""
 
     network: Annotated[str, BeforeValidator(parse_private_network)]  # no port is opened outside it
-    preferred: tuple[str, ...] = ()  # addresses; they decide if the machine has several in the network
-    folder: Path  # of the job
+    preferred: tuple[str, ...] = ()  # addresses to prefer if the machine has several in the network
+    folder: Path  # the job's folder
     only_if_faster: bool = False  # admit no helpers when the restart would cost more time than they save
     helper: str | None = None  # the name of this job, if it joins a run on another machine
-    machines: Annotated[int, Field(ge=2)] = 2  # that are planned for the group which it joins
+    machines: Annotated[int, Field(ge=2)] = 2  # planned size of the group that a helper joins
 
 
 class TrainingSpec(Hyperparameters, BaseSpec):
@@ -149,8 +151,9 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     out: Path  # folder of the run; an unfinished run in it is resumed
     registry: Path | None = None  # registry to which the candidate is added; None: it is only in `out`
     parent: Path | None = None  # the checkpoint to start from; None: random weights
-    size: Annotated[str | None, CaseInsensitive] = None  # of the net, at least the parent's; None: the parent's
-    net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
+    size: Annotated[str | None, CaseInsensitive] = None  # net size, no smaller than the parent's; None: the parent's
+    # The lowest net version; an older parent is upgraded. None: that of the unfinished run in `out`, else the newest.
+    net_version: NetVersion | None = None
     rival: LargerRivalNetSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
     helps: Path | None = None  # folder through which this job makes steps for another run (training_helper.py)
@@ -159,12 +162,13 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the samples allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
     ema: Annotated[float, Field(ge=0, lt=1)] = 0.999
-    rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0  # ever, deleted shards included; 0: count those in `data`
+    # Samples ever made, including those in deleted shards. With 0, those in `data` are counted.
+    rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0
     recent_window: bool = False  # draw only from the newest samples; for runs between which selfplay adds games
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
     precision: Annotated[Literal["auto", "fp32", "bf16"], CaseInsensitive] = "auto"  # auto: the faster on this machine
     device: Device = "auto"
-    threads: Annotated[int, Field(ge=1, le=256)] = 1  # at most; fewer where that is faster
+    threads: Annotated[int, Field(ge=1, le=256)] = 1  # upper limit; fewer are used where that is faster
 
     @model_validator(mode="after")
     def _require_parent_or_size(self) -> Self:
@@ -199,16 +203,19 @@ class GauntletSpec(BaseSpec):
     work: Path  # folder of this job alone, from which the same spec resumes
     parts: Path | None = None  # file that lists chunks which others play or have played; None: no helpers
     seed: Seed
-    games: Annotated[int, Field(ge=1)] | None = None  # least per opponent; None: the gate's own number
-    games_max: Annotated[int, Field(ge=1)] | None = None  # most per opponent; None: the gate's own number
+    games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent; None: the gate's default
+    games_max: Annotated[int, Field(ge=1)] | None = None  # maximum per opponent; None: the gate's default
     candidate_number: Annotated[int, Field(ge=1)] = 1  # this is the n-th candidate since the champion was promoted
     rates: RequiredWinRates = RequiredWinRates()
-    no_net_baseline: bool = True  # False: a first gauntlet as 0.4.0 plays it, which only such a leader accepts
-    store_ablations: bool = True  # False: they decide the verdict, but stay out of the result file for 0.4.0
-    qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
-    sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
+    # If False, a first gauntlet skips the ablations, as in 0.4.0. Only a leader of that release accepts the result.
+    no_net_baseline: bool = True
+    # If False, the ablations still decide the verdict, but are left out of the result file so that 0.4.0 can read it.
+    store_ablations: bool = True
+    qualify_games: Annotated[int, Field(ge=0)] = 64  # length of the match before the gate; 0 skips it
+    # Simulations of all nets. Only a gauntlet with the default can lead to a promotion.
+    sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS
     search: SearchVersion = 1  # also selects the opening book
-    record: GameRecordingSpec | None = None  # as in selfplay
+    record: GameRecordingSpec | None = None  # None: no game is recorded with search data
     device: Device = "auto"
     deterministic: bool = False
 
@@ -228,11 +235,11 @@ class GauntletVerificationSpec(BaseSpec):
     """Check a gauntlet that guest machines have played, as a whole or in part."""
 
     kind: Literal["evidence"] = "evidence"
-    gauntlet: GauntletSpec  # as it was requested; nets are named by their digests, and the result is in its `out`
+    gauntlet: GauntletSpec  # the original request; nets are named by their digests, and the result is in its `out`
     result: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]
-    verdict: SprtOutcome  # as it was submitted
-    blocks: tuple[tuple[int, int, int], ...]  # that others have played: matchup, first block, and last block + 1
-    search_s: Annotated[float, Field(gt=0)] = 120.0  # for recomputing decisions
+    verdict: SprtOutcome  # the verdict that was submitted
+    blocks: tuple[tuple[int, int, int], ...]  # what guests have played: (matchup, first block, last block + 1)
+    search_s: Annotated[float, Field(gt=0)] = 120.0  # time limit for recomputing decisions
 
 
 class CanarySpec(BaseSpec):
@@ -244,9 +251,9 @@ class CanarySpec(BaseSpec):
     opponents: Annotated[tuple[str, ...], Field(min_length=1)]  # random, heuristic, or the path of a checkpoint
     out: Path  # folder of the matches
     seed: Seed
-    number: Annotated[int, Field(ge=0)] = 0  # of this canary; with the same seed each number has different openings
+    number: Annotated[int, Field(ge=0)] = 0  # canaries with the same seed and different numbers get different openings
     games: Annotated[int, Field(ge=1)]  # per opponent, rounded up to whole blocks
-    sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets
+    sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # simulations of all nets
     search: SearchVersion = 1  # also selects the opening book
     device: Device = "auto"
     deterministic: bool = False
@@ -281,11 +288,11 @@ class ExperimentTrialSpec(BaseSpec):
     kind: Literal["trial"]
     game: GameName
     players: Annotated[tuple[str, ...], Field(min_length=2)]  # as in `ringrift match`; the base first
-    runs: tuple[TrainingSpec, ...] = ()  # that make the players' nets, in the same order
-    seed: Seed  # of the experiment's openings
-    number: Annotated[int, Field(ge=0)] = 0  # of this trial
-    trials: Annotated[int, Field(ge=1)] = 1  # of the experiment
-    blocks: Annotated[int, Field(ge=1)]  # for each variant
+    runs: tuple[TrainingSpec, ...] = ()  # the runs that train the players' nets, in the same order
+    seed: Seed  # selects the experiment's openings
+    number: Annotated[int, Field(ge=0)] = 0  # this trial's index
+    trials: Annotated[int, Field(ge=1)] = 1  # number of trials in the experiment
+    blocks: Annotated[int, Field(ge=1)]  # blocks played by each variant
 
 
 def get_spec_kind(value: object) -> str:
@@ -318,7 +325,7 @@ SPEC_ADAPTER: TypeAdapter[AnySpec] = TypeAdapter(TaggedSpec)
 
 
 def read_spec(path: Path) -> AnySpec:
-    """Read the spec in a file; StorageError names what is wrong with it."""
+    """Read the spec in a file. Raises StorageError with what is wrong with it."""
     try:
         return _parse_spec(decode_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
     except ValidationError as error:
@@ -328,7 +335,7 @@ def read_spec(path: Path) -> AnySpec:
 
 
 def _parse_spec(text: str) -> AnySpec:
-    """Parse a spec exactly as nodes write it, or else as people do."""
+    """Parse a spec in the exact form that nodes write. If that fails, accept the looser forms that people write."""
     try:
         return SPEC_ADAPTER.validate_json(text)
     except (ValidationError, RulesError):
@@ -342,5 +349,5 @@ def _parse_spec(text: str) -> AnySpec:
 
 def format_validation_error(error: ValidationError) -> str:
     """The errors that pydantic found, in one line."""
-    found = [(".".join(map(str, item["loc"])), item["msg"].removeprefix("Value error, ")) for item in error.errors()]
-    return "; ".join(f"{field}: {text}" if field else text for field, text in found)
+    problems = [(".".join(map(str, item["loc"])), item["msg"].removeprefix("Value error, ")) for item in error.errors()]
+    return "; ".join(f"{field}: {text}" if field else text for field, text in problems)

@@ -25,21 +25,21 @@ import psutil
 
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp import trusted_interface as binding
+from ringrift_core.jobs.ddp.trusted_interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobControl, exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
-PYTHON_M = (sys.executable, "-P", "-m")
+PYTHON_M = (sys.executable, "-P", "-m")  # -P: do not import from the current folder
 PR_SET_CHILD_SUBREAPER = 36  # prctl(2)
-POLL_S = 0.2  # between checks whether the job should stop
-STOP_S = 60.0  # for all processes to save and end
-END_S = 10.0  # for killed processes to vanish
+POLL_S = 0.2  # interval between checks whether the job should stop
+STOP_S = 60.0  # time for all processes to save and exit
+END_S = 10.0  # time for killed processes to disappear
 ERROR_PREFIX = "error: "  # begins the line with which a process reports why it cannot continue
-ENDED_EARLY = "(SIGTERM) received by PID"  # what the launcher writes about a process without a handler for it yet
+ENDED_EARLY = "(SIGTERM) received by PID"  # torchrun's message for a rank that had no SIGTERM handler yet
 KILLED = "(SIGKILL) received by PID"
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its size is of interest
 NCCL_SHARED_BYTES = 512 << 20  # enough for 8 GPUs: NCCL puts 10 MB there for each connection between two
-REPORTS_MAX = 1024  # that wait to be passed on
+REPORTS_MAX = 1024  # capacity of the queue of reports
 
 Report = dict[str, object]
 
@@ -52,19 +52,23 @@ class Rendezvous:
     port: int = 0
     machines: int = 1
     node_rank: int = 0
-    listen_fd: int | None = None  # of the store, on node 0
+    listen_fd: int | None = None  # the store's listening socket, on node 0
 
 
 ONE_MACHINE = Rendezvous()
 
 
 def choose_process_count(spec: AnySpec, wanted: int = 0) -> int:
-    """How many processes a job has: for a training run `wanted`, or one on each of as many GPUs as divide its batch."""
+    """Return the number of processes for a job. Only training uses more than one.
+
+    Unless `wanted` is given, it uses one per GPU, on the largest number of GPUs that divides its batch.
+    """
     if not isinstance(spec, TrainingSpec) or is_torchrun_worker():
         return 1
     if wanted or spec.device == "cpu":
         return max(1, wanted)
-    return max(count for count in range(1, max(1, count_visible_gpus()) + 1) if spec.batch % count == 0)
+    gpus = max(1, count_visible_gpus())
+    return max(count for count in range(1, gpus + 1) if spec.batch % count == 0)
 
 
 def count_visible_gpus() -> int:
@@ -80,7 +84,7 @@ def is_torchrun_worker() -> bool:
 
 
 def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
-    """The command that runs a job in several processes; -P: do not import from the current folder."""
+    """Build the command that runs a job in several processes."""
     host = f"[{rendezvous.address}]" if ":" in rendezvous.address else rendezvous.address
     options = [
         *(() if rendezvous.listen_fd is None else (f"--listen-fd={rendezvous.listen_fd}",)),
@@ -95,14 +99,15 @@ def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = 
 
 
 def run_local_ranks(spec: Path, processes: int, stop: JobControl, emit: EmitReport | None = None) -> int:
-    """Run the job of a spec in several processes of this machine; returns the exit code.
+    """Run the job of a spec in several processes of this machine. Return the exit code.
 
-    TrainingError with the reason that the first of them gave when it could not continue.
+    If a process cannot continue, raise TrainingError with the first reason that was given.
     """
-    with TorchrunProcess(spec, processes, binding.require_interface(binding.LOOPBACK)) as launch:
+    emit = emit or stop.emit
+    with TorchrunProcess(spec, processes, require_interface(LOOPBACK)) as launch:
         for report in launch.poll_reports():
             if report:
-                (emit or stop.emit)(report)
+                emit(report)
             if stop.stop_requested:
                 launch.request_stop()
     return launch.exit_code()
@@ -112,13 +117,14 @@ class TorchrunProcess:
     """One start of torchrun on this machine; leaving `with` kills whatever remains of it."""
 
     def __init__(
-        self, spec: Path, processes: int, interface: binding.NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
+        self, spec: Path, processes: int, interface: NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
     ) -> None:
-        """Node 0 serves the store on a free port of `interface`."""
+        """Start torchrun. Node 0 serves the rendezvous store on a free port of `interface`."""
         if rendezvous.node_rank == 0:
             descriptor, port = interface.listen_on_free_port()
             rendezvous = replace(rendezvous, address=interface.address, port=port, listen_fd=descriptor)
         descriptors = () if rendezvous.listen_fd is None else (rendezvous.listen_fd,)
+
         become_subreaper()
         try:
             self._launcher = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
@@ -134,9 +140,11 @@ class TorchrunProcess:
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
+
         assert self._launcher.stdout is not None and self._launcher.stderr is not None  # noqa: PT018
         self.port = rendezvous.port
-        self._reports, self._errors = StdoutReportReader(self._launcher.stdout), StderrForwarder(self._launcher.stderr)
+        self._reports = StdoutReportReader(self._launcher.stdout)
+        self._errors = StderrForwarder(self._launcher.stderr)
         self._stop_at: float | None = None
 
     def __enter__(self) -> Self:
@@ -149,7 +157,7 @@ class TorchrunProcess:
 
     @property
     def failure_reason(self) -> str:
-        """Why a rank could not continue; "" if none has given a reason."""
+        """Why a rank could not continue, or "" if none has given a reason."""
         return self._errors.reason
 
     @property
@@ -187,7 +195,7 @@ class TorchrunProcess:
                     process.terminate()
 
     def exit_code(self) -> int:
-        """The job's exit code once torchrun has ended; TrainingError if a rank gave a reason."""
+        """Return the job's exit code once torchrun has ended. Raises TrainingError if a rank gave a reason."""
         if self.failure_reason:
             raise TrainingError(self.failure_reason)
         return int(self._launcher.returncode != 0 and not self.was_interrupted)
@@ -207,13 +215,14 @@ class StdoutReportReader(Thread):
         with self._pipe:
             for line in self._pipe:
                 with suppress(ValueError):
-                    if isinstance(report := json.loads(line), dict) and "event" in report:
+                    report = json.loads(line)
+                    if isinstance(report, dict) and "event" in report:
                         self.queue.put(report)
                         continue
                 sys.stderr.write(line)
 
     def next_report(self) -> Report:
-        """The next report; an empty one after POLL_S."""
+        """Return the next report, or an empty one if none arrives within POLL_S."""
         try:
             return self.queue.get(timeout=POLL_S)
         except Empty:
@@ -226,7 +235,8 @@ class StderrForwarder(Thread):
     def __init__(self, pipe: IO[str]) -> None:
         super().__init__(daemon=True)
         self.reason = ""
-        self.ended_early = self.killed = False
+        self.ended_early = False
+        self.killed = False
         self._pipe = pipe
         self.start()
 
@@ -244,15 +254,16 @@ class StderrForwarder(Thread):
 
 
 def rank_environment() -> dict[str, str]:
-    """The environment of the processes: that of the job; if /dev/shm is small, NCCL does not use it.
+    """Return the environment for the ranks: the job's own, with NCCL's use of /dev/shm off if that is small.
 
     A container often has 64 MB there, and NCCL ends its process when they are used up.
     """
     try:
-        small = shutil.disk_usage(SHARED_MEMORY).free < NCCL_SHARED_BYTES
+        is_small = shutil.disk_usage(SHARED_MEMORY).free < NCCL_SHARED_BYTES
     except OSError:  # not on every system
-        small = False
-    return {**({"NCCL_SHM_DISABLE": "1"} if small else {}), **copy_environment()}
+        is_small = False
+    defaults = {"NCCL_SHM_DISABLE": "1"} if is_small else {}
+    return {**defaults, **copy_environment()}
 
 
 def become_subreaper() -> None:
@@ -263,8 +274,11 @@ def become_subreaper() -> None:
 
 def kill_descendants() -> None:
     """SIGKILL all processes that this one has started, directly or not."""
-    until = monotonic() + END_S
-    while (descendants := psutil.Process().children(recursive=True)) and monotonic() < until:
+    deadline = monotonic() + END_S
+    while monotonic() < deadline:
+        descendants = psutil.Process().children(recursive=True)
+        if not descendants:
+            return
         for process in descendants:
             with suppress(psutil.Error):
                 process.kill()
@@ -278,9 +292,9 @@ def main() -> None:
     exit_with_parent(sys.exit)
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--listen-fd", type=int)
-    own, arguments = parser.parse_known_args()
+    options, arguments = parser.parse_known_args()
     # While this store exists, torchrun shares its socket instead of binding all addresses.
-    _store = None if own.listen_fd is None else binding.serve_tcp_store(own.listen_fd)
+    _store = None if options.listen_fd is None else serve_tcp_store(options.listen_fd)
     launch(arguments)
 
 

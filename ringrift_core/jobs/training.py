@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import fields
 from datetime import UTC, datetime, timedelta
-from math import isfinite
+from math import ceil, isfinite
 from time import monotonic
 
 import numpy as np
@@ -58,16 +58,16 @@ from ringrift_core.training.replay_window.window_builder import (
     build_replay_window,
     read_window,
 )
-from ringrift_core.training.run_files import run_folder as layout
+from ringrift_core.training.run_files import run_folder
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.sample_reuse import plan_training_steps, spent_sample_budget
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
-LOG_EVERY = 50  # steps
+LOG_EVERY = 50  # steps between two lines of the metrics file
 VALIDATION_BATCH = 1024
 REPORT_EVERY_S = 1.0
-ELAPSED_MIN_S = 1e-3  # between two clock readings that a rate is computed from
+ELAPSED_MIN_S = 1e-3  # lower limit on the time that a rate is divided by
 
 
 def run_training(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -81,13 +81,17 @@ def train_on_rank(
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
     run = TrainingSession(spec, rank, emit, given)
-    with layout.lock_run_folder(spec.out) if rank.is_main else nullcontext():
+    with run_folder.lock_run_folder(spec.out) if rank.is_main else nullcontext():
         run.prepare()
         run.train_to_end(stopped)
 
 
 class TrainingSession:
-    """One training run; the constructor commits its window, or reads the one committed before."""
+    """One rank's part of a training run.
+
+    The constructor builds the net and commits the window, or reads the one committed before. Then call `prepare` and
+    `train_to_end`.
+    """
 
     def __init__(self, spec: TrainingSpec, rank: Rank, emit: EmitReport, given: ReplayWindow | None = None) -> None:
         self._spec = spec
@@ -109,6 +113,7 @@ class TrainingSession:
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._make_sample_stream(self._window)
         self._builder = BatchTensorBuilder(self._key, self._device, self._net.arch.version)
+
         self._cores = max(1, spec.threads // rank.local_rank.world_size)
         tuned = self._tune_precision_threads()
         alone_on_cores = rank.world_size == 1 and self._device.type == "cpu"
@@ -122,32 +127,39 @@ class TrainingSession:
             distributed=rank.world_size > 1,
             loss_weight=rank.loss_weight(spec.batch),
         )
+
+        # Machines without a shared disk get the saved state from the first rank.
         if rank.local is not None:
-            broadcast_file(spec.out / layout.STATE_FILE, rank)
-        if exists(spec.out / layout.STATE_FILE):
+            broadcast_file(spec.out / run_folder.STATE_FILE, rank)
+        if exists(spec.out / run_folder.STATE_FILE):
             self._load_state()
 
     def check_resumable(self) -> None:
-        """StorageError when this run cannot continue from the state in its folder; needs no shards."""
+        """Raise StorageError unless this run can continue from the state in its folder. No shards are needed."""
         self._identity = self._write_or_check_run_json()
         self._steps = self._plan_steps(self._window)
         self._stream = self._make_sample_stream(self._window)
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
-            raise StorageError(f"{self._spec.out / layout.STATE_FILE}: not a resumable training state")
+            raise StorageError(f"{self._spec.out / run_folder.STATE_FILE}: not a resumable training state")
 
     def _tune_precision_threads(self) -> TunedSettings:
-        """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
+        """Find the fastest precision and number of threads on this machine.
+
+        One rank per machine measures. The others wait at the barrier, and then read its result from the run's folder.
+        """
         spec = self._spec
         rank = self._rank.local_rank
         if not rank.is_main:
             self._barrier()
         sample = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
         rank_batch = spec.batch // rank.world_size
-        steps = TrainingStepBenchmark(self._net, self._device, rank_batch, sample, pause_other_gpu_jobs)
+        benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / layout.TUNED_FILE)
+        tuned = tune_training_settings(
+            benchmark, TuningOptions(spec.precision, threads), spec.out / run_folder.TUNED_FILE
+        )
         if rank.is_main:
             self._barrier()
         return tuned
@@ -155,15 +167,17 @@ class TrainingSession:
     def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self.trainer.step_number >= self._steps and (out / layout.CANDIDATE_FILE).exists():
-            candidate = load_checkpoint(out / layout.CANDIDATE_FILE, self._key)
+        if self.trainer.step_number >= self._steps and (out / run_folder.CANDIDATE_FILE).exists():
+            # An earlier attempt has finished the run, so only its report is repeated.
+            candidate = load_checkpoint(out / run_folder.CANDIDATE_FILE, self._key)
             self._register_candidate(candidate.head, candidate.net.arch.name, candidate.sha256)
             return
+
         metrics = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
         try:
             with self.open_batches() as batches:
-                done = self._run_steps(batches, metrics, stopped)
-            if done:
+                is_finished = self._run_steps(batches, metrics, stopped)
+            if is_finished:
                 self._save_candidate(metrics)
         finally:
             if metrics is not None:
@@ -171,28 +185,33 @@ class TrainingSession:
 
     @contextmanager
     def open_batches(self) -> Iterator[Iterator[Batch]]:
-        """This rank's batches from the stream's cursor on; other jobs yield the GPU while batches are being taken."""
+        """Provide this rank's batches from the stream's cursor on. Other jobs yield the GPU while they are taken."""
         loaders = choose_loader_count(self._device, self._cores)
         lease = GpuPriorityLease()
         with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
-            yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)  # else other GPUs affect the speed
+            # Selfplay's quota follows the step time. With several ranks, other GPUs affect that time, so there is no
+            # quota.
+            yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)
             lease.release()
 
     def _run_steps(self, batches: Iterator[Batch], metrics: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
-        """Make steps; True when all are made, False when the run was stopped before."""
+        """Make the remaining steps. Return True when all are made, or False if the run was stopped first."""
         trainer = self.trainer
         vote = CollectiveStopVote(self._rank)
-        reported = monotonic()
-        since = trainer.step_number
-        logged = reported
-        logged_step = since
-        pending: list[Losses] = []
+        save_every = self._spec.save_every
+        pending: list[Losses] = []  # the losses since the last log line
+        reported_at = monotonic()
+        reported_step = trainer.step_number
+        logged_at = reported_at
+        logged_step = reported_step
+
         self.report("device", device=trainer.device_name)
-        shared = self._spec.rounds
-        every = self._spec.save_every
-        rounds = None if shared is None else DilocoCoordinator(shared, trainer, self._rank, self.report)
+        rounds_folder = self._spec.rounds
+        rounds = None if rounds_folder is None else DilocoCoordinator(rounds_folder, trainer, self._rank, self.report)
         speed = None if self._spec.group is None else StepRateReporter(self.report)
-        while (before := trainer.step_number) < self._steps:
+
+        while trainer.step_number < self._steps:
+            previous_step = trainer.step_number
             pending.append(trainer.step(*next(batches)))
             self._threads.after_step()
             if rounds is not None:
@@ -200,23 +219,23 @@ class TrainingSession:
             step = trainer.step_number
             if speed is not None:
                 speed.after_step(self._steps - step)
+
+            # A DiLoCo round adds many steps at once, so check whether a multiple was passed, not whether it was hit.
             stopping = vote(stopped())
-            saving = stopping or step // every > before // every or step == self._steps
-            if saving or step // LOG_EVERY > before // LOG_EVERY:
-                means = self._mean_losses(pending)
+            saving = stopping or step // save_every > previous_step // save_every or step == self._steps
+            if saving or step // LOG_EVERY > previous_step // LOG_EVERY:
+                means = self._mean_losses(pending)  # raises on divergence, so such a state is never saved
                 pending = []
                 if metrics is not None:
-                    rate = (step - logged_step) * self._spec.batch / max(monotonic() - logged, ELAPSED_MIN_S)
-                    epoch = self._stream.cursor.epoch
-                    numbers = {"learning_rate": trainer.learning_rate, "epoch": epoch, "rows_per_s": rate}
-                    metrics.write(step, "train", means | numbers, datetime.now(UTC).timestamp())
-                logged = monotonic()
+                    self._log_losses(metrics, means, step - logged_step, monotonic() - logged_at)
+                logged_at = monotonic()
                 logged_step = step
-                if monotonic() - reported >= REPORT_EVERY_S:
-                    rate = (step - since) * self._spec.batch / (monotonic() - reported)
+                if monotonic() - reported_at >= REPORT_EVERY_S:
+                    rate = (step - reported_step) * self._spec.batch / (monotonic() - reported_at)
                     self.report("progress", **means, samples_per_s=round(rate, 1))
-                    reported = monotonic()
-                    since = step
+                    reported_at = monotonic()
+                    reported_step = step
+
             if saving:
                 self._save_state()
             if stopping:
@@ -225,9 +244,21 @@ class TrainingSession:
         vote.wait_for_result()
         return True
 
+    def _log_losses(self, metrics: MetricsWriter, means: dict[str, float], steps: int, elapsed_s: float) -> None:
+        """Write the mean losses and the speed of the latest `steps` steps to the metrics file."""
+        numbers = {
+            "learning_rate": self.trainer.learning_rate,
+            "epoch": self._stream.cursor.epoch,
+            "rows_per_s": steps * self._spec.batch / max(elapsed_s, ELAPSED_MIN_S),
+        }
+        metrics.write(self.trainer.step_number, "train", means | numbers, datetime.now(UTC).timestamp())
+
     def _save_candidate(self, metrics: MetricsWriter | None) -> None:
+        """Validate the averaged weights, save them as the candidate, and report it."""
         if not self._rank.is_main:
             return
+
+        # Round first, so that the validation measures the weights that are published.
         if count_parameters(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
             round_to_bfloat16(self.trainer.average)
         validation = self._validation_losses()
@@ -235,15 +266,16 @@ class TrainingSession:
         assert metrics is not None
         if validation:
             metrics.write(self._steps, "validation", validation)
+
         net = self.trainer.average
         metadata = self._candidate_metadata(validation)
-        sha256 = save_checkpoint(self._spec.out / layout.CANDIDATE_FILE, net, metadata)
+        sha256 = save_checkpoint(self._spec.out / run_folder.CANDIDATE_FILE, net, metadata)
         self._register_candidate(metadata, net.arch.name, sha256)
 
     def _register_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         if not self._rank.is_main:
             return
-        path = self._spec.out / layout.CANDIDATE_FILE
+        path = self._spec.out / run_folder.CANDIDATE_FILE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
         self.report(
@@ -264,17 +296,19 @@ class TrainingSession:
         samples = self._stream.validation_samples()
         if not len(samples):
             return {}
-        identity = np.zeros(len(samples), np.int64)
+        no_symmetries = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
-        for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
-            tensors = self._builder.build_tensors(samples.select(which), identity[which])
+        batch_count = ceil(len(samples) / VALIDATION_BATCH)
+        for indices in np.array_split(np.arange(len(samples)), batch_count):
+            tensors = self._builder.build_tensors(samples.select(indices), no_symmetries[indices])
             for name, value in losses_to_dict(self.trainer.validation_losses(*tensors)).items():
-                means[name] += float(value) * len(which) / len(samples)
+                means[name] += float(value) * len(indices) / len(samples)
         return means
 
     def _mean_losses(self, pending: list[Losses]) -> dict[str, float]:
-        """The mean losses of some steps over all ranks; DivergedError, before any saving, when one is not finite."""
-        sums = torch.stack([torch.stack(tuple(losses_to_dict(losses).values())) for losses in pending]).mean(0)
+        """Average the losses of some steps over all ranks. Raises DivergedError if a loss or weight is not finite."""
+        by_step = torch.stack([torch.stack(tuple(losses_to_dict(losses).values())) for losses in pending])
+        sums = by_step.mean(0)
         if self._rank.world_size > 1:
             dist.all_reduce(sums)
             sums /= self._rank.world_size
@@ -285,11 +319,12 @@ class TrainingSession:
     def _raise_if_diverged(self, losses: dict[str, float]) -> None:
         if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        has_state = (self._spec.out / layout.STATE_FILE).exists()
+
+        has_state = (self._spec.out / run_folder.STATE_FILE).exists()
         saved = "the last good state is saved" if has_state else "no state was saved"
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
-            try:  # training has changed the weights in memory
+            try:  # reload the parent, because training has changed its weights in memory
                 require_finite_outputs(self._spec.parent, load_checkpoint(self._spec.parent).net)
             except StorageError as error:
                 advice = f"check the parent: {error}"
@@ -298,9 +333,9 @@ class TrainingSession:
     # ---- files ----
 
     def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
-        """The window in the run's folder, or a new one, which is written only if it has enough samples."""
-        path = self._spec.out / layout.WINDOW_FILE
-        if self._rank.is_main and not exists(self._spec.out / layout.RUN_FILE):
+        """Return the window in the run's folder. For a new run, the first rank builds and writes it."""
+        path = self._spec.out / run_folder.WINDOW_FILE
+        if self._rank.is_main and not exists(self._spec.out / run_folder.RUN_FILE):
             hours = self._spec.max_age_hours
             selector = ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
@@ -308,10 +343,13 @@ class TrainingSession:
             cores = self._spec.threads
             now = datetime.now(UTC)
             window = given or build_replay_window(self._store, self._key, now, age_max, selector, past, cores)
+
+            # Both calls raise if there are too few samples, before anything is written.
             self._plan_steps(window)
             next(self._make_sample_stream(window).batches())
             make_folder(self._spec.out)
             write_atomic(path, window.to_json())
+
         self._barrier()
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
@@ -325,12 +363,12 @@ class TrainingSession:
             shards=len(window.shards),
             rows=window.sample_count,
             rows_total=window.rows_total,
-            refused=[it.model_dump() for it in window.refused],
+            refused=[shard.model_dump() for shard in window.refused],
         )
         return window
 
     def _plan_steps(self, window: ReplayWindow) -> int:
-        """How many steps the run makes; PreconditionError when there are too few samples."""
+        """Return the number of steps of the run. Raises PreconditionError if there are too few samples."""
         return plan_training_steps(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
@@ -348,8 +386,11 @@ class TrainingSession:
         return SampleStream(self._store, window, self._spec.batch, self._spec.seed, self._spec.root_share)
 
     def _write_or_check_run_json(self) -> str:
-        """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
-        settings = self._spec.model_dump(mode="json", exclude={*layout.CHANGEABLE_FIELDS, "net_version"})
+        """Write `run.json` unless it exists, and return its digest.
+
+        Raises StorageError if the existing file describes a different run.
+        """
+        settings = self._spec.model_dump(mode="json", exclude={*run_folder.CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
             settings["net_version"] = self._net.arch.version
         fields = {
@@ -358,14 +399,16 @@ class TrainingSession:
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
-        path = self._spec.out / layout.RUN_FILE
+        path = self._spec.out / run_folder.RUN_FILE
         content = (json.dumps(fields, indent=1) + "\n").encode()
+
         if self._rank.is_main and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
-        stored = read_bounded(path, layout.RUN_BYTES_MAX)
-        if layout.parse_immutable_settings(stored) != layout.parse_immutable_settings(content):
+
+        stored = read_bounded(path, run_folder.RUN_BYTES_MAX)
+        if run_folder.parse_immutable_settings(stored) != run_folder.parse_immutable_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
@@ -377,12 +420,12 @@ class TrainingSession:
     def _save_state(self) -> None:
         if self._rank.is_main:
             state = TrainState(self._identity, self._stream.cursor, self.trainer.state_dict())
-            write_train_state(self._spec.out / layout.STATE_FILE, state)
-            layout.write_saved_step(self._spec.out, self.trainer.step_number)
+            write_train_state(self._spec.out / run_folder.STATE_FILE, state)
+            run_folder.write_saved_step(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
     def _load_state(self) -> None:
-        path = self._spec.out / layout.STATE_FILE
+        path = self._spec.out / run_folder.STATE_FILE
         state = read_train_state(path)
         if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
@@ -397,10 +440,13 @@ class TrainingSession:
         self.report("resumed")
 
     def _build_initial_net(self) -> Net:
-        """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
+        """Return the parent's net in the spec's size and version, or a new net if there is no parent.
+
+        New weights come from the run's seed, so they are the same on all ranks and after a restart.
+        """
         size = self._spec.size
         parent = self._parent
-        version = self._spec.net_version or layout.run_or_newest_net_version(self._spec.out)
+        version = self._spec.net_version or run_folder.run_or_newest_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:
@@ -413,7 +459,9 @@ class TrainingSession:
         window = self._window
         parent = self._parent
         samples = self._steps * spec.batch
-        before = spent_sample_budget(lineage_samples_trained(parent), self._samples_generated(window), spec.passes)
+        earlier_samples = spent_sample_budget(
+            lineage_samples_trained(parent), self._samples_generated(window), spec.passes
+        )
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -431,7 +479,7 @@ class TrainingSession:
             train={
                 "steps": self._steps,
                 "samples": samples,
-                "samples_total": before + samples,
+                "samples_total": earlier_samples + samples,
                 **{name: getattr(spec, name) for name in ("batch", "learning_rate", "ema", "seed", "root_share")},
                 "validation": validation,
             },
@@ -460,7 +508,7 @@ def parent_data_totals(parent: Checkpoint | None) -> GeneratedDataTotals:
 
 
 def get_count_field(fields: Mapping[str, object], name: str) -> int:
-    """A count from a checkpoint's metadata; 0 if it is missing."""
+    """Return a count from a checkpoint's metadata. Return 0 if it is missing."""
     value = fields.get(name)
     return max(0, value) if type(value) is int else 0
 

@@ -22,7 +22,7 @@ WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are 
 
 
 def run_ddp_helper_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
-    """Train with the group; outside one, make a trial step, which also tunes this machine and compiles its kernels."""
+    """Train with the group. Outside a group, make a trial step that tunes this machine and compiles its kernels."""
     with join_process_group(spec) as rank:
         run = TrainingSession(spec, rank, emit, read_window(spec.out / WINDOW_FILE))
         run.prepare()
@@ -39,13 +39,13 @@ def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stoppe
     with join_process_group(spec) as rank:
         run = TrainingSession(spec, rank, emit)
         run.prepare()
-        count = sum(it.numel() for it in run.trainer.net.parameters())
+        weight_count = sum(weight.numel() for weight in run.trainer.net.parameters())
         with run.open_batches() as batches:
             run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
             run.report("device", device=run.trainer.device_name)
             run.report("ready")
             while _wait_for_file(folder / START_FILE, stopped):
-                header, start = read_weights(folder / START_FILE, count)
+                header, start = read_weights(folder / START_FILE, weight_count)
                 run.trainer.load_flat_weights(start)
                 steps = _train_diloco_round(run.trainer, batches, header, stopped)
                 if rank.is_main:
@@ -57,7 +57,7 @@ def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stoppe
 
 
 def _wait_for_file(path: Path, stopped: Callable[[], bool]) -> bool:
-    """Wait for a file; False if the job is stopped first."""
+    """Wait for a file. Return False if the job is stopped first."""
     while True:
         stopping, exists = broadcast_tensor(torch.tensor([int(stopped()), int(path.exists())]))
         if stopping or exists:
@@ -68,10 +68,11 @@ def _wait_for_file(path: Path, stopped: Callable[[], bool]) -> bool:
 def _train_diloco_round(
     trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]
 ) -> int:
-    """Make the steps of a round, as far as its time allows; returns how many."""
-    until = monotonic() + header.seconds
-    for made in range(1, header.steps + 1):
-        trainer.step(*next(batches), rate=header.learning_rate * min(1.0, trainer.step_number / WARMUP_STEPS))
-        if broadcast_tensor(torch.tensor(int(stopped() or monotonic() > until))):
-            return made
+    """Make the steps of a round, as far as its time allows. Return how many."""
+    deadline = monotonic() + header.seconds
+    for steps_made in range(1, header.steps + 1):
+        warmup_factor = min(1.0, trainer.step_number / WARMUP_STEPS)
+        trainer.step(*next(batches), rate=header.learning_rate * warmup_factor)
+        if broadcast_tensor(torch.tensor(int(stopped() or monotonic() > deadline))):
+            return steps_made
     return header.steps

@@ -33,8 +33,9 @@ from ringrift_core.search.evaluator import NoisyEvaluator
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.storage import is_read_error
 
-NOISY_SEARCHES = 4  # of a decision that mismatches in both fp32 and int8
-NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
+NOISY_SEARCHES = 4  # a decision that mismatches in both fp32 and int8 gets this many more searches, with noise
+# The noise on the logits, about the error of bf16. More would also excuse the decisions of a similar net.
+NOISE = 0.035
 
 
 def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
@@ -46,16 +47,17 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
     requested = RequestedGauntlet(
         key, gauntlet_settings(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
     )
-    named = (request.candidate, request.champion, *request.anchors)
-    nets = {path.stem: path for path in named if path is not None and path.exists()}
-    checked = 0
+    net_paths = (request.candidate, request.champion, *request.anchors)
+    nets = {path.stem: path for path in net_paths if path is not None and path.exists()}
+
+    decisions_checked = 0
     fault = ""
     try:
         matches = verify_gauntlet(requested, request.out, spec.result)
         checkers = DecisionCheckerCache(key, nets, request.sims, request.search, make_raise_if_stopped(stopped))
         book = OpeningBook.of(key, requested.settings.book)
         rng = np.random.default_rng()
-        checked = audit_decisions(book, matches, spec.blocks, checkers.for_match, rng, spec.search_s)
+        decisions_checked = audit_decisions(book, matches, spec.blocks, checkers.for_match, rng, spec.search_s)
     except JobStopped:
         emit({"event": "stopped"})
         return
@@ -63,13 +65,13 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
         if is_read_error(error):  # this node's disk must not count against the guest
             raise
         fault = str(error)
-    emit({"event": "done", "fault": fault, "decisions": checked})
+    emit({"event": "done", "fault": fault, "decisions": decisions_checked})
 
 
 def make_decision_checker(
     net: Net, sims: int, search: int = NEWEST_SEARCH, options: Sequence[str] = ()
 ) -> DecisionChecker:
-    """Checks the decisions of a net that may have played in any precision.
+    """Make a checker for the decisions of a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
     """
@@ -88,7 +90,7 @@ class DecisionCheckerCache:
     def __init__(
         self, key: ConfigKey, nets: Mapping[str, Path], sims: int, search: int, beat: Callable[[], None]
     ) -> None:
-        """`nets` are files by digest; `beat` is called before each check, and may end it."""
+        """Create an empty cache. `nets` has the files by digest. `beat` is called before each check and may raise."""
         self._key = key
         self._nets = nets
         self._sims = sims
@@ -99,9 +101,9 @@ class DecisionCheckerCache:
         }
 
     def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
-        """The checkers of a match by player; none for random and the search without a net, which draws lots."""
-        found = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
-        return {player: checker for player, checker in found if checker is not None}
+        """Return a match's checkers by player. Random and the search without a net play at random and have none."""
+        checkers = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
+        return {player: checker for player, checker in checkers if checker is not None}
 
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
         player = agent.sha256, agent.options
@@ -112,8 +114,8 @@ class DecisionCheckerCache:
         return self._checkers.get(player)
 
     def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:
-        def check(batch: GameBatch, made: IntArray) -> MismatchMask:
+        def check(batch: GameBatch, decisions: IntArray) -> MismatchMask:
             self._beat()
-            return checker(batch, made)
+            return checker(batch, decisions)
 
         return check

@@ -20,20 +20,22 @@ from ringrift_core.registry.checkpoint_import import (
 )
 
 NO_TORCH = "PyTorch is not installed; nets cannot be read without it"
-NICE = 10  # as jobs: the node and its consensus come first
+NICE = 10  # the same priority as jobs, so that the node and its consensus come first
 NO_MEMORY = "not enough memory to read the net"
 
 
 def main() -> int:
-    """Admit the net; returns the exit code."""
-    models, path, game, now, *how = sys.argv[1:]
+    """Admit the net. Return the exit code."""
+    models, path, game, now, *mode = sys.argv[1:]
     os.nice(NICE)
     try:
-        key, at = ConfigKey.parse(game) if game else None, datetime.fromisoformat(now)
-        if how and key is not None:
-            net = {ADAPT: adapt_and_register, RECHECK: recheck_and_register}[how[0]](Path(models), Path(path), key, at)
+        key = ConfigKey.parse(game) if game else None
+        added_at = datetime.fromisoformat(now)
+        if mode and key is not None:
+            register = {ADAPT: adapt_and_register, RECHECK: recheck_and_register}[mode[0]]
+            net = register(Path(models), Path(path), key, added_at)
         else:
-            net = admit_net(Path(models), Path(path), key, at)
+            net = admit_net(Path(models), Path(path), key, added_at)
     except RingriftError as error:
         return print_rejection_reason(str(error))
     except MemoryError:
@@ -47,7 +49,7 @@ def main() -> int:
 
 
 def print_rejection_reason(reason: str) -> int:
-    """Print in one line why the net was not admitted; returns the exit code."""
+    """Print in one line why the net was not admitted. Return the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2
 

@@ -18,11 +18,14 @@ FloatArray = npt.NDArray[np.float64]
 
 # Shares of the largest stake: small ones find small drops in many games, large ones large drops in few.
 STAKES = np.array([0.03, 0.08, 0.16, 0.28, 0.45, 0.65, 0.85, 0.95])
-BISECTION_STEPS = 40  # when a bound is computed
+BISECTION_STEPS = 40  # halvings of the interval when a bound is computed
 
 
 def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatArray:
-    """The change of the logarithm of the capital by one score, [..., stakes]; 0 < claimed < 1, 0 <= scores <= 1."""
+    """Return how much each score changes the log capital of each bettor, [..., stakes].
+
+    The `claimed` means must lie in (0, 1), and the `scores` in [0, 1].
+    """
     claimed = np.asarray(claimed, np.float64)
     scores = np.asarray(scores, np.float64)
     gain = (claimed - scores) / (1 - claimed)
@@ -31,32 +34,34 @@ def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatA
 
 
 def log_e_value(capital: FloatArray) -> FloatArray:
-    """The logarithm of the mean capital, [...], from the logarithms of the capitals by stake, [..., stakes]."""
-    top = capital.max(axis=-1)
-    mean = np.exp(capital - top[..., None]).mean(axis=-1)
-    evidence: FloatArray = top + np.log(mean)
+    """Return the log of the bettors' mean capital, [...], given their log capitals, [..., stakes]."""
+    largest = capital.max(axis=-1)
+    mean = np.exp(capital - largest[..., None]).mean(axis=-1)
+    evidence: FloatArray = largest + np.log(mean)
     return evidence
 
 
 def log_betting_capital(claimed: npt.ArrayLike, scores: npt.ArrayLike, counts: npt.ArrayLike) -> FloatArray:
-    """The logarithms of the capitals, [..., stakes]; claimed, scores, counts are [..., distinct scores]."""
+    """Return each bettor's log capital, [..., stakes]. The arguments have the shape [..., distinct scores]."""
     weights = np.asarray(counts, np.float64)[..., None]
     capital: FloatArray = (weights * log_capital_factors(claimed, scores)).sum(axis=-2)
     return capital
 
 
 def mean_lower_bound(counts: npt.ArrayLike, alpha: float) -> FloatArray:
-    """Lower bound [...] of a mean, wrong with probability at most alpha; `counts` [..., P + 1] of scores 0, 1/P, .. 1.
+    """Return a lower bound of a mean score that is wrong with a probability of at most `alpha`.
 
-    In [0, 1) for any counts, and valid whenever the counting stops.
+    `counts` [..., P + 1] has the number of scores 0, 1/P, .. 1. The bound lies in [0, 1), and is valid whenever the
+    counting stops.
     """
     counts = np.asarray(counts, np.float64)
-    lost = 1 - np.arange(counts.shape[-1]) / (counts.shape[-1] - 1)  # 1 - x; its upper bound gives the result
+    # The test can only refute a mean that is too high. So find the lowest refuted mean of the losses, 1 - score.
+    losses = 1 - np.arange(counts.shape[-1]) / (counts.shape[-1] - 1)
     low = np.zeros(counts.shape[:-1])
     high = np.ones(counts.shape[:-1])
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
-        refuted = log_e_value(log_betting_capital(middle[..., None], lost, counts)) >= -math.log(alpha)
-        low = np.where(refuted, low, middle)
-        high = np.where(refuted, middle, high)
+        is_refuted = log_e_value(log_betting_capital(middle[..., None], losses, counts)) >= -math.log(alpha)
+        low = np.where(is_refuted, low, middle)
+        high = np.where(is_refuted, middle, high)
     return 1 - high

@@ -12,6 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.betting_bounds import FloatArray, mean_lower_bound
 
 HOUR_S = 3600.0
+DROP_TOLERANCE_ELO = 0.1  # precision of an estimated drop
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,31 +48,38 @@ class Baseline:
 
 @dataclass(frozen=True, slots=True)
 class Observations:
-    """The input of the rollback policy; InvalidArgumentError for impossible values. Other nets are ignored."""
+    """The input of the rollback policy. Observations of nets other than `production` are ignored.
+
+    Impossible values raise InvalidArgumentError.
+    """
 
     key: ConfigKey
     production: str  # sha256
-    previous: str | None  # sha256 of the net that a rollback would install; without a baseline 1 / players is expected
+    # The sha256 of the net that a rollback would install. Without a baseline, the expected win rate against it is 1 /
+    # players.
+    previous: str | None
     installed_at: datetime
     baselines: tuple[Baseline, ...] = ()
     blocks: tuple[CanaryBlock, ...] = ()
     jobs: tuple[JobReport, ...] = ()
-    rollbacks: tuple[datetime, ...] = ()  # automatic ones of this configuration, in any order
+    rollbacks: tuple[datetime, ...] = ()  # times of this configuration's automatic rollbacks, in any order
 
     def __post_init__(self) -> None:
-        seen = [block.at for block in self.blocks] + [job.at for job in self.jobs]
-        times = (self.installed_at, *self.rollbacks, *seen)
+        observed_times = [block.at for block in self.blocks] + [job.at for job in self.jobs]
+        times = (self.installed_at, *self.rollbacks, *observed_times)
         if any(at.tzinfo is None for at in times):
             raise InvalidArgumentError("the time must include a time zone")
-        known = {self.previous, *(baseline.opponent for baseline in self.baselines)}
+
+        known_opponents = {self.previous, *(baseline.opponent for baseline in self.baselines)}
         for block in self.blocks:
             if not 0 <= block.won <= self.key.players:
                 raise InvalidArgumentError(
                     f"invalid canary result: a block of {self.key} games must have 0 to {self.key.players} won "
                     f"games, not {block.won}"
                 )
-            if block.opponent not in known:
+            if block.opponent not in known_opponents:
                 raise InvalidArgumentError(f"no baseline is known for the opponent {block.opponent[:80]!r}")
+
         for baseline in self.baselines:
             if len(baseline.blocks) != self.key.players + 1 or min(baseline.blocks) < 0 or not any(baseline.blocks):
                 raise InvalidArgumentError(
@@ -87,7 +95,7 @@ class Observations:
 class CanaryScores:
     """Observations as arrays [n]."""
 
-    hours: FloatArray  # since the install
+    hours: FloatArray  # time of each observation, counted from the install
     scores: FloatArray  # shares of games won (or not failed), 0 .. 1
     expected: FloatArray  # the same shares according to the baseline
     measured: FloatArray  # 1 where the baseline is the lower bound of a measurement, 0 where it is exact
@@ -101,29 +109,29 @@ class CanaryScores:
 
 
 def canary_win_scores(observations: Observations, alpha: float) -> CanaryScores:
-    """Blocks as shares of won games, against baselines from `baseline_win_rates`."""
+    """Score each canary block by its share of games won. The expected shares come from `baseline_win_rates`."""
     expected = baseline_win_rates(observations, alpha)
-    measured = {baseline.opponent for baseline in observations.baselines}
+    measured_opponents = {baseline.opponent for baseline in observations.baselines}
     players = observations.key.players
     blocks = [block for block in observations.blocks if block.model == observations.production]
     return CanaryScores(
-        _hours_since_install(observations, [block.at for block in blocks]),
-        np.array([block.won / players for block in blocks], np.float64),
-        np.array([expected[block.opponent] for block in blocks], np.float64),
-        np.array([block.opponent in measured for block in blocks], np.float64),
-        np.full(len(blocks), players, np.float64),
+        hours=_hours_since_install(observations, [block.at for block in blocks]),
+        scores=np.array([block.won / players for block in blocks], np.float64),
+        expected=np.array([expected[block.opponent] for block in blocks], np.float64),
+        measured=np.array([block.opponent in measured_opponents for block in blocks], np.float64),
+        games=np.full(len(blocks), players, np.float64),
     )
 
 
 def job_success_scores(observations: Observations) -> CanaryScores:
-    """Jobs as shares of games that did not fail; the expected share is 1."""
+    """Score each job by its share of games that did not fail. The expected share is 1."""
     jobs = [job for job in observations.jobs if job.model == observations.production]
     return CanaryScores(
-        _hours_since_install(observations, [job.at for job in jobs]),
-        np.array([1 - job.failed / job.games for job in jobs], np.float64),
-        np.ones(len(jobs)),
-        np.zeros(len(jobs)),
-        np.array([job.games for job in jobs], np.float64),
+        hours=_hours_since_install(observations, [job.at for job in jobs]),
+        scores=np.array([1 - job.failed / job.games for job in jobs], np.float64),
+        expected=np.ones(len(jobs)),
+        measured=np.zeros(len(jobs)),
+        games=np.array([job.games for job in jobs], np.float64),
     )
 
 
@@ -139,15 +147,18 @@ def baseline_win_rates(observations: Observations, alpha: float) -> Mapping[str,
 
 
 def estimated_drop_elo(scores: CanaryScores, most: float) -> float | None:
-    """The drop in Elo that explains the mean score, within -most .. most; None without observations."""
+    """Find the drop in Elo, within -most .. most, that explains the mean score. Return None without scores."""
     if not len(scores.scores):
         return None
     low = -most
     high = most
-    while high - low > 0.1:
+    while high - low > DROP_TOLERANCE_ELO:
         middle = (low + high) / 2
         is_too_small = win_rate_after_drop(scores.expected, middle).mean() > scores.scores.mean()
-        low, high = (middle, high) if is_too_small else (low, middle)
+        if is_too_small:
+            low = middle
+        else:
+            high = middle
     return (low + high) / 2
 
 

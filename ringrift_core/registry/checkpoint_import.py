@@ -17,7 +17,7 @@ from ringrift_core.registry.model_registry import DIGEST_PREFIX, ModelRegistry
 from ringrift_core.registry.record_types import ModelVersion
 
 ADAPT = "adapt"  # makes the child process run `adapt_and_register`
-RECHECK = "recheck"  # and `recheck_and_register`
+RECHECK = "recheck"  # makes the child process run `recheck_and_register`
 COUNT_MAX = 1 << 62  # the limit of counts in the replicated state
 
 
@@ -37,7 +37,7 @@ class AdmittedNet(BaseModel):
 
 
 def admit_net(models: Path, path: Path, key: ConfigKey | None, now: datetime) -> AdmittedNet:
-    """Register a checkpoint; StorageError, without registering it, when it is not for this game and these rules."""
+    """Register a checkpoint. Raises StorageError if it is for another game or other rules."""
     return to_admitted_net(ModelRegistry(models).register(path, now, key=key))
 
 
@@ -51,21 +51,21 @@ def recheck_and_register(models: Path, path: Path, key: ConfigKey, now: datetime
 
 
 def adapt_and_register(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
-    """Register a net for this game that is made from one for a related game; StorageError or RulesError if it is not.
+    """Adapt a net for a related game to the game `key`, and register the result.
 
-    The same file always gives the same net.
+    The same file always gives the same net. Raises StorageError or RulesError if it cannot be read or adapted.
     """
     from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
     from ringrift_core.nn.weight_transfer import adapt_net_to_game  # noqa: PLC0415 - torch takes seconds to import
 
-    known = load_checkpoint(path)
-    header = CheckpointMetadata(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})
-    made = models / "incoming" / f"{known.sha256}-{key}.pth"
+    source = load_checkpoint(path)
+    header = CheckpointMetadata(version=0, trained_at=source.head.trained_at, parent=source.sha256, train={"steps": 0})
+    adapted_path = models / "incoming" / f"{source.sha256}-{key}.pth"
     try:
-        save_checkpoint(made, adapt_net_to_game(known.net, key), header)
-        return admit_net(models, made, key, now)
+        save_checkpoint(adapted_path, adapt_net_to_game(source.net, key), header)
+        return admit_net(models, adapted_path, key, now)
     finally:
-        made.unlink(missing_ok=True)
+        adapted_path.unlink(missing_ok=True)
 
 
 def register_verified_net(
@@ -79,8 +79,8 @@ def register_verified_net(
 ) -> AdmittedNet | None:
     """Register a checkpoint without torch, if `is_read` says that its digest was already fully verified.
 
-    None if `admit_net` must read it first, which a registered net never needs. InvalidArgumentError for a registered
-    net of another game. With `moves` the file is moved into the registry, not copied.
+    Return None if the file must be read by `admit_net` instead, which is never so for a registered net. With `moves`,
+    the file is moved into the registry instead of copied. A registered net of another game raises InvalidArgumentError.
     """
     version = ModelRegistry(models).register_read(path, now, key, is_read, moves=moves)
     return None if version is None else to_admitted_net(version)
@@ -89,13 +89,13 @@ def register_verified_net(
 def to_admitted_net(version: ModelVersion) -> AdmittedNet:
     """Convert a version to the record that the replicated state accepts."""
     parent = version.parent
-    known = parent is not None and len(parent) == 64 and DIGEST_PREFIX.fullmatch(parent) is not None
+    has_valid_parent = parent is not None and len(parent) == 64 and DIGEST_PREFIX.fullmatch(parent) is not None
     return AdmittedNet(
         sha256=version.sha256,
         size_bytes=version.size_bytes,
         arch=version.arch,
         version=min(max(0, version.label), COUNT_MAX - 1),
-        parent=parent if known else None,
+        parent=parent if has_valid_parent else None,
         evaluations=_count_or_zero(version.data, "evaluations"),
         samples_total=_count_or_zero(version.train, "samples_total"),
         rules_digest=version.rules_digest,

@@ -26,7 +26,7 @@ from ringrift_core.storage import (
     write_atomic,
 )
 
-SIZE_MAX = 1 << 30  # of a net, as in nn/formats/checkpoint.py
+SIZE_MAX = 1 << 30  # size limit of a net's file, as in nn/formats/checkpoint.py
 SUFFIX = ".pth"
 
 
@@ -55,7 +55,7 @@ class ModelFiles:
         return self.root / f"ringrift_best_{key}{SUFFIX}"
 
     def read_blob(self, sha256: str) -> bytes:
-        """The verified content of a version; StorageError when it is missing or damaged."""
+        """Read a version's file and check its digest. Raises StorageError if it is missing or damaged."""
         content = read_bounded(self.blob_path(sha256), SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError(
@@ -87,20 +87,22 @@ class ModelFiles:
             write_verified(self.backups / name, content)
 
     def _back_up_canonical(self, key: ConfigKey) -> None:
-        """Give the canonical file, which is about to be replaced, its second name as the backup."""
+        """Make the canonical file the backup before it is replaced, by a hard link if possible."""
         canonical = self.canonical_path(key)
         backup = self.backup_path(key)
         if not exists(canonical):
             return
         make_folder(self.backups)
         self._back_up_old_service_net(backup)
-        aside = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
-        if canonical.is_symlink() or not _try_hard_link(canonical, aside):
+
+        temporary = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
+        if canonical.is_symlink() or not _try_hard_link(canonical, temporary):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
             return
         with _wrap_write_errors(backup):
-            aside.replace(backup)
-            aside.unlink(missing_ok=True)  # still there if both were names of one file, after an interrupted call
+            temporary.replace(backup)
+            # After an interrupted call both names may link to one file, and then the rename does nothing.
+            temporary.unlink(missing_ok=True)
         fsync_folder(self.backups)
 
     def link_to_canonical(self, key: ConfigKey) -> None:
@@ -109,10 +111,10 @@ class ModelFiles:
         if self.is_link_valid(key):
             return
         self._back_up_old_service_net(self.best_symlink_path(key))
-        aside = self.root / f"{TEMP_PREFIX}{self.best_symlink_path(key).name}-{secrets.token_hex(4)}"
+        temporary = self.root / f"{TEMP_PREFIX}{self.best_symlink_path(key).name}-{secrets.token_hex(4)}"
         with _wrap_write_errors(self.best_symlink_path(key)):
-            os.symlink(target, aside)
-            aside.replace(self.best_symlink_path(key))
+            os.symlink(target, temporary)
+            temporary.replace(self.best_symlink_path(key))
         fsync_folder(self.root)
 
     def is_link_valid(self, key: ConfigKey) -> bool:
@@ -136,7 +138,7 @@ class ModelFiles:
 
 
 def file_sha256(path: Path) -> str | None:
-    """SHA-256 of a file in hex, None where there is none; StorageError when it cannot be read."""
+    """Return a file's SHA-256 in hex, or None if it is missing. Raises StorageError if it cannot be read."""
     try:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
@@ -147,29 +149,30 @@ def file_sha256(path: Path) -> str | None:
 
 
 def write_verified(path: Path, content: bytes, before: Callable[[], None] = lambda: None) -> None:
-    """Write a file, read it back and only then rename it; StorageError when that fails, and the old file stays.
+    """Write a file under a temporary name, read it back, and only then rename it.
 
-    `before` is called when only the renaming is left.
+    `before` is called just before the rename. If a step up to the rename fails, StorageError is raised and the old file
+    stays.
     """
     make_folder(path.parent)
     staged = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}-staged")
     try:
         write_atomic(staged, content)
-        is_right = file_content_equals(staged, content)
-        if is_right:
+        is_intact = file_content_equals(staged, content)
+        if is_intact:
             before()
             with _wrap_write_errors(path):
                 staged.replace(path)
     finally:
         with suppress(OSError):
             staged.unlink(missing_ok=True)
-    if not is_right:
+    if not is_intact:
         raise StorageError(f"{path}: the data read back differs from the data written; check the disk and the memory")
     fsync_folder(path.parent)
 
 
 def _try_hard_link(path: Path, name: Path) -> bool:
-    """Give a file a second name; False on file systems that have no hard links."""
+    """Give a file a second name. Return False on file systems that have no hard links."""
     try:
         os.link(path, name)
     except OSError:
@@ -178,7 +181,7 @@ def _try_hard_link(path: Path, name: Path) -> bool:
 
 
 def file_content_equals(path: Path, content: bytes) -> bool:
-    """Whether a file has exactly this content, which is much faster than a digest; False when there is none."""
+    """Whether a file exists and has exactly this content. This is much faster than comparing digests."""
     try:
         return path.stat().st_size == len(content) and read_bounded(path, len(content)) == content
     except FileNotFoundError:

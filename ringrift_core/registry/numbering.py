@@ -20,7 +20,7 @@ class VersionNumbering(StrEnum):
 
 
 def read_numbering(models: Path) -> VersionNumbering | None:
-    """The numbering of a models folder; None if it is not recorded, StorageError if the file is invalid."""
+    """Return the numbering recorded in a models folder, or None. Raises StorageError if the file is invalid."""
     path = models / FILE_NAME
     if not exists(path):
         return None

@@ -10,15 +10,23 @@ from enum import Enum
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.elo_conversion import PLAYERS
-from ringrift_core.evaluation.gate import thresholds as win_rates
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
+    BETA,
+    DEFAULT_THRESHOLDS,
+    GateThresholds,
+    MatchupTestSpec,
+    PassRule,
+    alpha_for_nth_candidate,
+    matchup_rules,
+)
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS, UNIFORM_DIGEST
 
 ROUNDING = 1e-9  # tolerance for shares and rates that another machine computed
-FORCED_PREFIX = "forced: "  # before the user's own reason
+FORCED_PREFIX = "forced: "  # precedes the user's reason for a forced promotion
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,18 +60,21 @@ class PromotionDecision:
 
 
 class PromotionPolicy:
-    """Decides about promotions, without side effects. InvalidArgumentError for thresholds that are out of range."""
+    """Decides about promotions, without side effects.
 
-    def __init__(self, thresholds: win_rates.GateThresholds = win_rates.DEFAULT_THRESHOLDS) -> None:
-        self._rules = {players: win_rates.matchup_rules(players, thresholds) for players in PLAYERS}
+    Raises InvalidArgumentError for thresholds that are out of range.
+    """
+
+    def __init__(self, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> None:
+        self._rules = {players: matchup_rules(players, thresholds) for players in PLAYERS}
 
     def decide(self, result: GauntletResult, present: PresentState) -> PromotionDecision:
-        """Promote unless there is an objection; the reason names the first one."""
+        """Decide whether a gauntlet's result promotes its candidate. A refusal gives the first objection."""
         refusal = next(self._refusal_reasons(result, present), None)
-        played = sum(matchup.games for matchup in result.rows)
+        games = sum(matchup.games for matchup in result.rows)
         return PromotionDecision(
             promoted=refusal is None,
-            reason=refusal or f"passed against {len(result.rows)} opponents in {played} games",
+            reason=refusal or f"passed against {len(result.rows)} opponents in {games} games",
             kind=PromotionKind.GATE,
             key=ConfigKey.parse(result.config_key),
             candidate=result.candidate.sha256,
@@ -73,9 +84,10 @@ class PromotionPolicy:
     def force(
         self, key: ConfigKey, candidate: str, rules_digest: str, present: PresentState, reason: str
     ) -> PromotionDecision:
-        """Promote at a user's request: without a gauntlet, even a blocked digest, but not for another game or rules.
+        """Decide on a promotion that a user has requested, without a gauntlet.
 
-        InvalidArgumentError without a reason.
+        A blocked digest is accepted, but a net for another game or other rules is not. Raises InvalidArgumentError if
+        the reason is empty.
         """
         if not reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
@@ -92,9 +104,9 @@ class PromotionPolicy:
     def _refusal_reasons(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
         key = ConfigKey.parse(result.config_key)
         candidate = result.candidate
-        foreign = _find_state_conflict(key, candidate.sha256, result.rules_digest, present)
-        if foreign is not None:
-            yield foreign
+        conflict = _find_state_conflict(key, candidate.sha256, result.rules_digest, present)
+        if conflict is not None:
+            yield conflict
         if candidate.sha256 in present.blocked:
             yield f"{candidate.sha256} is blocked"
         if candidate.sims != NET_SIMS:
@@ -103,53 +115,63 @@ class PromotionPolicy:
             yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
             yield "the gauntlet has no games"
-        alpha = win_rates.alpha_for_nth_candidate(result.candidate_number)
+
+        alpha = alpha_for_nth_candidate(result.candidate_number)
         for matchup in result.rows:
             yield from _matchup_refusal_reasons(matchup, self._rules[key.players][matchup.opponent], alpha)
         yield from _wrong_opponent_reasons(result, present)
 
 
-def _matchup_refusal_reasons(matchup: MatchupResult, rule: win_rates.MatchupTestSpec, alpha: float) -> Iterator[str]:
-    who = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
+def _matchup_refusal_reasons(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> Iterator[str]:
+    """Yield every reason why a matchup does not satisfy the gate's rule for its opponent."""
+    against_text = f"against {matchup.opponent} {matchup.agent.sha256[:16]}"
     score = f"{matchup.share:.1%} of {matchup.games} games"
     if not matchup.games or not any(matchup.blocks):
-        yield f"no games {who}"
+        yield f"no games {against_text}"
     if matchup.needs is not rule.needs:
-        yield f"{who} the gate requires the pass rule '{rule.needs}', but the gauntlet used '{matchup.needs}'"
+        yield f"{against_text} the gate requires the pass rule '{rule.needs}', but the gauntlet used '{matchup.needs}'"
     if matchup.outcome is SprtOutcome.FAILED:
-        yield f"failed {who}: {score}"
+        yield f"failed {against_text}: {score}"
     if not matchup.passes:
-        yield f"undecided {who}: {score}"
+        yield f"undecided {against_text}: {score}"
+
+    # The recorded test must be at least as strict as the gate's, and give the recorded outcome.
     if _is_test_too_lenient(matchup, rule, alpha):
         yield (
-            f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta "
+            f"tested {against_text} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta "
             f"{matchup.beta:.6f}, which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, "
-            f"{alpha:.6f}, {win_rates.BETA:.6f}"
+            f"{alpha:.6f}, {BETA:.6f}"
         )
-    found = _recompute_outcome(matchup)
-    if matchup.outcome is not found:
-        shown = f"the result of {score} is {found}" if found else f"{score} are not a complete test"
-        yield f"inconsistent result {who}: recorded as {matchup.outcome}, but {shown}"
-    known = BUILT_IN_PLAYERS.get("heuristic" if matchup.opponent is OpponentRole.NO_SOLVER else matchup.opponent)
-    if known is not None and (matchup.agent.sha256, matchup.agent.sims) != (known.sha256, None):
+    outcome = _recompute_outcome(matchup)
+    if matchup.outcome is not outcome:
+        detail = f"the result of {score} is {outcome}" if outcome else f"{score} are not a complete test"
+        yield f"inconsistent result {against_text}: recorded as {matchup.outcome}, but {detail}"
+
+    # The opponent must be the player that its role calls for.
+    built_in = BUILT_IN_PLAYERS.get("heuristic" if matchup.opponent is OpponentRole.NO_SOLVER else matchup.opponent)
+    if built_in is not None and (matchup.agent.sha256, matchup.agent.sims) != (built_in.sha256, None):
         yield (
             f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent}, but is not the built-in "
             "player of that name"
         )
     if matchup.opponent is OpponentRole.NO_NET and matchup.agent.sha256 != UNIFORM_DIGEST:
         yield f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent.label}"
-    if known is None and matchup.agent.sims != NET_SIMS:
-        yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
+    if built_in is None and matchup.agent.sims != NET_SIMS:
+        yield (
+            f"tested {against_text} with {matchup.agent.sims} simulations for that opponent, but the gate "
+            f"requires {NET_SIMS}"
+        )
 
 
-def _is_test_too_lenient(matchup: MatchupResult, rule: win_rates.MatchupTestSpec, alpha: float) -> bool:
-    if rule.needs is win_rates.PassRule.PROOF:
+def _is_test_too_lenient(matchup: MatchupResult, rule: MatchupTestSpec, alpha: float) -> bool:
+    if rule.needs is PassRule.PROOF:
         return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
-    return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < win_rates.BETA - ROUNDING
+    # Here only a proven loss fails. A lower H1 or a smaller beta would make a loss harder to prove.
+    return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
 
 
 def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:
-    """Repeat the test of a matchup on its blocks; None when its parameters are invalid."""
+    """Repeat the test of a matchup on its blocks. Return None when its parameters are invalid."""
     try:
         return Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).outcome(matchup.blocks)
     except RulesError:
@@ -157,13 +179,14 @@ def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:
 
 
 def _wrong_opponent_reasons(result: GauntletResult, present: PresentState) -> Iterator[str]:
-    met = [matchup.opponent for matchup in result.rows]
-    needed = [OpponentRole.RANDOM, OpponentRole.HEURISTIC]
+    played_roles = [matchup.opponent for matchup in result.rows]
+    required_roles = [OpponentRole.RANDOM, OpponentRole.HEURISTIC]
     if present.champion is not None:
-        needed.append(OpponentRole.CHAMPION)
-    for role in needed:
-        if met.count(role) != 1:
-            yield f"the gauntlet has {met.count(role)} matches against {role}, but exactly one is needed"
+        required_roles.append(OpponentRole.CHAMPION)
+    for role in required_roles:
+        if played_roles.count(role) != 1:
+            yield f"the gauntlet has {played_roles.count(role)} matches against {role}, but exactly one is needed"
+
     champion = result.champion.sha256 if result.champion else None
     if champion != present.champion:
         yield (
@@ -175,12 +198,13 @@ def _wrong_opponent_reasons(result: GauntletResult, present: PresentState) -> It
 
 
 def _find_state_conflict(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
+    """Return why a net cannot become champion whatever its strength, or None if it can."""
     if key != present.key:
         return f"a net for {key} cannot be champion of {present.key}"
     if rules_digest != present.rules_digest:
-        theirs = _short_digest(rules_digest)
-        ours = _short_digest(present.rules_digest)
-        return f"the candidate or its gauntlet was made for rules {theirs}, but this version uses {ours}"
+        candidate_rules = _short_digest(rules_digest)
+        own_rules = _short_digest(present.rules_digest)
+        return f"the candidate or its gauntlet was made for rules {candidate_rules}, but this version uses {own_rules}"
     return f"{_short_digest(candidate)} is already champion" if candidate == present.champion else None
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from ringrift_core.errors import InvalidArgumentError, InvariantError
 from ringrift_core.game.config_key import ConfigKey
 
-DEPTH_MAX = 8  # nesting of mappings and lists, as in a checkpoint
-PLAIN_BYTES_MAX = 1 << 20  # JSON of one set of metrics
+DEPTH_MAX = 8  # deepest nesting of mappings and lists, as in a checkpoint
+PLAIN_BYTES_MAX = 1 << 20  # size limit of one set of metrics as JSON
 
 
 class Stage(StrEnum):
@@ -41,7 +41,7 @@ class ModelVersion:
 
     key: ConfigKey
     version: int  # 1, 2, 3 .. within the configuration
-    sha256: str  # of the file: the identity
+    sha256: str  # digest of the file, which identifies the net
     size_bytes: int
     stage: Stage
     arch: str
@@ -108,14 +108,14 @@ class Finding:
 
 
 def format_utc(at: datetime) -> str:
-    """A time as text that sorts chronologically; InvariantError without a time zone."""
+    """Format a time as text that sorts chronologically. Raises InvariantError if it has no time zone."""
     if at.tzinfo is None:
         raise InvariantError("a time needs a time zone")
     return at.astimezone(UTC).isoformat(timespec="microseconds")
 
 
 def encode_metrics(values: Mapping[str, object]) -> str:
-    """Plain finite values as JSON; InvalidArgumentError names a value that is not."""
+    """Encode metrics as JSON. Raises InvalidArgumentError unless all values are plain and finite."""
     _require_plain_value("metrics", values, DEPTH_MAX)
     text = json.dumps(values, allow_nan=False, sort_keys=True)
     if len(text) > PLAIN_BYTES_MAX:

@@ -16,7 +16,7 @@ from ringrift_core.evaluation.result_files import Digest
 from ringrift_core.registry.rollback_policy import Trigger
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
-ENTRIES_MAX = 1000  # the newest ones; the log that they come from has all
+ENTRIES_MAX = 1000  # only the newest events are written; the log that they come from has all
 BYTES_MAX = 1 << 24
 
 
@@ -48,7 +48,7 @@ _ENTRIES = TypeAdapter(tuple[RollbackEvent, ...])
 
 
 def format_history_json(events: Iterable[RollbackEvent]) -> str:
-    """The newest events, newest first, as a JSON array; of equal times the later one in `events` is newer."""
+    """Format the newest events as a JSON array, newest first. At equal times, later events count as newer."""
     ordered = sorted(enumerate(events), key=lambda pair: (pair[1].timestamp, pair[0]), reverse=True)
     entries = [event.model_dump(mode="json") for _, event in ordered[:ENTRIES_MAX]]
     return json.dumps(entries, indent=2, allow_nan=False) + "\n"
@@ -63,16 +63,16 @@ def write_history(path: Path, events: Iterable[RollbackEvent]) -> None:
 
 
 def read_history(path: Path) -> tuple[RollbackEvent, ...]:
-    """Read the events, newest first; none without the file. StorageError if it is damaged or of another kind."""
+    """Read the events, newest first, or return () if the file is missing. Raises StorageError if it is invalid."""
     if not exists(path):
         return ()
     try:
         events = _ENTRIES.validate_json(read_bounded(path, BYTES_MAX))
     except ValidationError as error:
-        found = error.errors()[0]
-        place = ".".join(map(str, found["loc"]))
+        first_error = error.errors()[0]
+        location = ".".join(map(str, first_error["loc"]))
         raise StorageError(
-            f"{path}: not a valid rollback history: {place}: {found['msg']}; delete it to have it rebuilt"
+            f"{path}: not a valid rollback history: {location}: {first_error['msg']}; delete it to have it rebuilt"
         ) from None
     if any(newer.timestamp < older.timestamp for newer, older in pairwise(events)):
         raise StorageError(

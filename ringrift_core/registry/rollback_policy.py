@@ -41,7 +41,7 @@ __all__ = [
 ]  # fmt: skip
 
 MONTH_H = 720.0  # the time in which at most 1 % of sound nets are rolled back
-ROLLBACKS_MAX = 2  # automatic ones within DAY; after that a person is alerted
+ROLLBACKS_MAX = 2  # automatic rollbacks allowed within DAY; after that a person is alerted
 DAY = timedelta(hours=24)
 ELO_MAX = 2000.0  # estimates and bounds of a drop stay within plus and minus this
 CLAIM_MARGIN = 1e-9  # distance that claimed means keep from 0 and 1
@@ -49,25 +49,26 @@ CLAIM_MARGIN = 1e-9  # distance that claimed means keep from 0 and 1
 
 @dataclass(frozen=True, slots=True)
 class FalseAlarmBudget:
-    """Probabilities of a false trigger: of the test since the install, and of all windows that begin in a month."""
+    """The allowed probabilities of a false rollback."""
 
-    reign: float
-    month: float
+    reign: float  # for the test since the install
+    month: float  # for all windows that begin in one month
 
 
 STRENGTH_BUDGET = FalseAlarmBudget(reign=0.005, month=0.003)
 ERROR_BUDGET = FalseAlarmBudget(reign=0.001, month=0.0005)
-ALPHA_BASELINES = 0.0005  # probability that a baseline's lower bound is wrong; all of them sum to 1 %
+# The probability that a baseline's lower bound is wrong. With the two budgets above, it adds up to 1 %.
+ALPHA_BASELINES = 0.0005
 
 
 @dataclass(frozen=True, slots=True)
 class RollbackThresholds:
-    """The largest losses that are tolerated; InvalidArgumentError for values out of range."""
+    """The largest losses that are tolerated. Raises InvalidArgumentError for values out of range."""
 
     elo_drop_threshold: float = 50.0  # Elo points
     elo_drop_window_hours: float = 24.0
-    win_rate_drop_threshold: float = 0.10  # of the share of won games; a drop of 50 Elo is always reached first
-    error_rate_threshold: float = 0.05  # of the games
+    win_rate_drop_threshold: float = 0.10  # drop in the share of games won; a drop of 50 Elo is reached first
+    error_rate_threshold: float = 0.05  # share of the games that may fail
     min_games_for_evaluation: int = 50
     settling_seconds: float = 120.0  # no decision so soon after an install: jobs and caches may use the old net
 
@@ -86,12 +87,12 @@ class RollbackThresholds:
             )
 
     def claimed_share(self, expected: FloatArray) -> FloatArray:
-        """The lowest share [n] at which no threshold is exceeded, for baseline shares [n]."""
+        """Return the lowest tolerated win rate for each baseline win rate in `expected`."""
         by_elo = win_rate_after_drop(expected, self.elo_drop_threshold)
         return np.maximum(by_elo, expected - self.win_rate_drop_threshold)
 
     def claimed_success(self, expected: FloatArray) -> FloatArray:
-        """The lowest share [n] of games that do not fail, where `expected` [n] do not."""
+        """Return the lowest tolerated share of games without a failure, for each share in `expected`."""
         return expected - self.error_rate_threshold
 
 
@@ -113,9 +114,9 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class RollbackStatistics:
-    """The numbers behind a decision. Bounds are lower bounds of the loss, the highest one of all tests.
+    """The numbers behind a decision. Each bound is the highest lower bound of the loss that any test gives.
 
-    None without observations, and for bounds also while no test has enough games.
+    Estimates are None without observations. Bounds are also None while no test has enough games.
     """
 
     games: int = 0
@@ -156,10 +157,10 @@ class EvidenceWindow:
 
 
 def active_test_windows(now_h: float, window_h: float, budget: FalseAlarmBudget) -> Iterator[EvidenceWindow]:
-    """The tests at `now_h` hours after the install: since the install, and over the one or two open windows."""
+    """Yield the tests that run `now_h` hours after the install: one since the install, and one per open window."""
     yield EvidenceWindow("since the install", -math.inf, budget.reign, recent=True)
     step_h = window_h / 2
-    alpha = budget.month * step_h / MONTH_H
+    alpha = budget.month * step_h / MONTH_H  # the windows of a month share its budget equally
     last = math.floor(now_h / step_h)
     for number in (last - 1, last):
         if number >= 1 and number * step_h < now_h:  # the test since the install covers the first window
@@ -173,52 +174,56 @@ class RollbackPolicy:
         self.thresholds = RollbackThresholds() if thresholds is None else thresholds
 
     def should_rollback(self, observations: Observations, now: datetime) -> RollbackDecision:
-        """The decision at `now`. Needs all observations since the install; those later than `now` are ignored."""
+        """Decide whether to roll back at `now`. Pass all observations since the install; later ones are ignored."""
         if now.tzinfo is None:
             raise InvalidArgumentError("the time must include a time zone")
         if (now - observations.installed_at).total_seconds() < self.thresholds.settling_seconds:
             reason = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
             return RollbackDecision(Action.KEEP, None, reason, None, RollbackStatistics())
+
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
         blocks = canary_win_scores(observations, ALPHA_BASELINES)
         jobs = job_success_scores(observations)
         strength = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
         errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
-        found = _build_statistics(strength, errors)
+        statistics = _build_statistics(strength, errors)
+
         if errors.degraded_window_names:
             trigger = Trigger.AUTO_ERROR
-            bound = found.error_bound
+            bound = statistics.error_bound
             reason = (
-                f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
+                f"{statistics.error_rate:.1%} of {statistics.error_games} games failed, significantly more than "
                 f"{limits.error_rate_threshold:.1%} (tested {errors.degraded_window_names})"
             )
         elif strength.degraded_window_names:
             trigger = Trigger.AUTO_ELO
-            bound = found.drop_bound_elo
+            bound = statistics.drop_bound_elo
             reason = (
-                f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
+                f"about {statistics.drop_elo:.0f} Elo lost over {statistics.games} games, significantly more than "
                 f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
                 f"{strength.degraded_window_names})"
             )
         else:
-            return RollbackDecision(Action.KEEP, None, self._explain_no_rollback(found), None, found)
-        return _choose_rollback_or_halt(
-            observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found)
-        )
+            return RollbackDecision(Action.KEEP, None, self._explain_no_rollback(statistics), None, statistics)
+        decision = RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, statistics)
+        return _choose_rollback_or_halt(observations, now, decision)
 
     def manual(self, reason: str) -> RollbackDecision:
-        """A rollback that a user requests; no limit applies to it. InvalidArgumentError without a reason."""
+        """Return the decision for a rollback that a user has requested. No limit applies to it.
+
+        Raises InvalidArgumentError if the reason is empty.
+        """
         if not reason.strip():
             raise InvalidArgumentError("a manual rollback needs a reason")
         return RollbackDecision(Action.ROLL_BACK, Trigger.MANUAL, reason, None, RollbackStatistics())
 
-    def _explain_no_rollback(self, found: RollbackStatistics) -> str:
-        least = self.thresholds.min_games_for_evaluation
-        if found.games < least and found.error_games < least:
+    def _explain_no_rollback(self, statistics: RollbackStatistics) -> str:
+        games_min = self.thresholds.min_games_for_evaluation
+        if statistics.games < games_min and statistics.error_games < games_min:
             return (
-                f"too few games to judge: {found.games} canary games and {found.error_games} games from jobs so "
-                f"far; {least} are needed"
+                f"too few games to judge: {statistics.games} canary games and {statistics.error_games} games from "
+                f"jobs so far; {games_min} are needed"
             )
         return "no rollback threshold is significantly exceeded"
 
@@ -241,31 +246,39 @@ class _DegradationTest:
         budget: FalseAlarmBudget,
         claim: Callable[[FloatArray], FloatArray],
     ) -> "_DegradationTest":
-        seen = scores.in_time_range(0.0, now_h)
+        scores_so_far = scores.in_time_range(0.0, now_h)
         spans = tuple(
             span
             for span in active_test_windows(now_h, thresholds.elo_drop_window_hours, budget)
-            if seen.in_time_range(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
+            if scores_so_far.in_time_range(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
         )
-        return _DegradationTest(seen, now_h, thresholds.elo_drop_window_hours, claim, spans)
+        return _DegradationTest(scores_so_far, now_h, thresholds.elo_drop_window_hours, claim, spans)
 
     @property
     def degraded_window_names(self) -> str:
-        """The names of the tests that reject the claim; "" when none does."""
+        """Return the names of the tests that reject the claim. Return "" when none does."""
         return " and ".join(span.name for span in self.spans if self._shows_degradation(span))
 
     def _shows_degradation(self, span: EvidenceWindow) -> bool:
         if span.recent:
-            last = self.scores.in_time_range(self.now_h - self.window_h, self.now_h)
-            above = last.scores - self.claim(last.expected)
-            if above.sum() >= 0 and (above * (1 - last.measured)).sum() >= 0:
+            # A net that has recovered stays: it meets the claim lately, overall and against the exact baselines.
+            last_window = self.scores.in_time_range(self.now_h - self.window_h, self.now_h)
+            surplus = last_window.scores - self.claim(last_window.expected)
+            exact_surplus = surplus * (1 - last_window.measured)
+            if surplus.sum() >= 0 and exact_surplus.sum() >= 0:
                 return False
-        return _ScoreCounts.from_scores(self._window_scores(span)).log_evidence(self.claim) >= -math.log(span.alpha)
+        counts = _ScoreCounts.from_scores(self._window_scores(span))
+        return counts.log_evidence(self.claim) >= -math.log(span.alpha)
 
-    def drop_lower_bound(self, after: Callable[[FloatArray, float], FloatArray], most: float) -> float | None:
-        """The largest drop, within -most .. most, that a test rejects; None when there is none."""
-        found = [_largest_proven_drop(self._window_scores(span), span.alpha, after, most) for span in self.spans]
-        return max((bound for bound in found if bound is not None), default=None)
+    def drop_lower_bound(self, apply_drop: Callable[[FloatArray, float], FloatArray], drop_max: float) -> float | None:
+        """Return the largest drop, up to `drop_max`, that some test proves to be exceeded, or None.
+
+        `apply_drop` gives the mean scores that are expected after a drop.
+        """
+        bounds = [
+            _largest_proven_drop(self._window_scores(span), span.alpha, apply_drop, drop_max) for span in self.spans
+        ]
+        return max((bound for bound in bounds if bound is not None), default=None)
 
     def _window_scores(self, span: EvidenceWindow) -> CanaryScores:
         return self.scores.in_time_range(span.start_h, self.now_h)
@@ -299,8 +312,10 @@ class _ScoreCounts:
     counts: FloatArray
 
     @staticmethod
-    def from_scores(seen: CanaryScores) -> "_ScoreCounts":
-        kinds, counts = np.unique(np.stack([seen.expected, seen.scores, seen.measured]), axis=1, return_counts=True)
+    def from_scores(scores: CanaryScores) -> "_ScoreCounts":
+        kinds, counts = np.unique(
+            np.stack([scores.expected, scores.scores, scores.measured]), axis=1, return_counts=True
+        )
         return _ScoreCounts(kinds[0], kinds[1], kinds[2], counts.astype(np.float64))
 
     def log_evidence(self, claim: Callable[[FloatArray], FloatArray]) -> float:
@@ -310,38 +325,41 @@ class _ScoreCounts:
         baseline counts with its lower bound, which may hide a drop; such games must not outweigh the others.
         """
         claimed = np.clip(claim(self.expected), CLAIM_MARGIN, 1 - CLAIM_MARGIN)
-        exact = self.counts * (1 - self.measured)
-        capitals = [log_betting_capital(claimed, self.scores, chosen) for chosen in (self.counts, exact)]
+        exact_counts = self.counts * (1 - self.measured)
+        capitals = [log_betting_capital(claimed, self.scores, counts) for counts in (self.counts, exact_counts)]
         return float(log_e_value(np.concatenate(capitals, axis=-1)))
 
 
 def _largest_proven_drop(
-    scores: CanaryScores, alpha: float, after: Callable[[FloatArray, float], FloatArray], most: float
+    scores: CanaryScores, alpha: float, apply_drop: Callable[[FloatArray, float], FloatArray], drop_max: float
 ) -> float | None:
-    """The largest drop within -most .. most that the test rejects, by bisection; None when it rejects none.
+    """Find by bisection the largest drop within +-`drop_max` that the test rejects, or None if it rejects none.
 
     The claim is that the net lost at most this drop, so the evidence against it falls as the drop grows.
     """
-    kinds = _ScoreCounts.from_scores(scores)
+    counts = _ScoreCounts.from_scores(scores)
 
     def rejected(drop: float) -> bool:
-        return kinds.log_evidence(lambda expected: after(expected, drop)) >= -math.log(alpha)
+        return counts.log_evidence(lambda expected: apply_drop(expected, drop)) >= -math.log(alpha)
 
-    low = -most
-    high = most
+    low = -drop_max
+    high = drop_max
     if not rejected(low):
         return None
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
-        low, high = (middle, high) if rejected(middle) else (low, middle)
+        if rejected(middle):
+            low = middle
+        else:
+            high = middle
     return low
 
 
 def _choose_rollback_or_halt(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
-    """The wanted rollback, or a halt when recent ones did not help or no previous net exists."""
-    recent = sum(timedelta(0) <= now - at < DAY for at in observations.rollbacks)
-    if recent >= ROLLBACKS_MAX:
-        reason = f"{recent} rollbacks in the last 24 hours did not help; {decision.reason}"
+    """Return the decision to roll back, or a halt if recent rollbacks did not help or there is no previous net."""
+    recent_count = sum(timedelta(0) <= now - at < DAY for at in observations.rollbacks)
+    if recent_count >= ROLLBACKS_MAX:
+        reason = f"{recent_count} rollbacks in the last 24 hours did not help; {decision.reason}"
     elif observations.previous is None:
         reason = f"no earlier champion is available to roll back to; {decision.reason}"
     else:

@@ -15,7 +15,7 @@ from ringrift_core.sqlite_database import DatabaseFormat, SqliteDatabase
 
 APPLICATION_ID = 0x52525247  # "RRRG": distinguishes a registry from other SQLite files
 SCHEMA_VERSION = 1
-VERSION_MAX = (1 << 63) - 1  # of a net; the largest integer in SQLite
+VERSION_MAX = (1 << 63) - 1  # the highest version number of a net: the largest integer in SQLite
 TABLES = """
 CREATE TABLE versions (
     sha256 TEXT PRIMARY KEY, config_key TEXT NOT NULL, version INTEGER NOT NULL, size_bytes INTEGER NOT NULL,
@@ -48,7 +48,7 @@ class PendingInstall:
     sha256: str
     at: datetime
     reason: str
-    restores: bool  # it installs the backup
+    restores: bool  # whether this install restores the backup
 
 
 class RegistryIndex:
@@ -64,7 +64,10 @@ class RegistryIndex:
 
     @contextmanager
     def read_transaction(self) -> "Iterator[RegistryTables]":
-        """Open a consistent view, an empty one if the index does not exist yet; StorageError when it is damaged."""
+        """Open a consistent view, an empty one if the index does not exist yet.
+
+        Raises StorageError if it is damaged.
+        """
         with self._database.read_transaction() as connection:
             yield RegistryTables(connection)
 
@@ -77,8 +80,8 @@ class RegistryIndex:
     def quick_check(self) -> str | None:
         """The first fault that SQLite's own check finds in the file, or None."""
         with self.read_transaction() as tables:
-            found = tables.quick_check()
-        return None if found == "ok" else found
+            result = tables.quick_check()
+        return None if result == "ok" else result
 
 
 class RegistryTables:
@@ -95,7 +98,7 @@ class RegistryTables:
         return tuple(_decode_version(row) for row in rows)
 
     def get_version(self, key: ConfigKey, version: int) -> ModelVersion | None:
-        """One version by its number; None also for a number that SQLite cannot hold."""
+        """Return a version by its number, or None if it does not exist."""
         if not 0 < version <= VERSION_MAX:
             return None
         query = "SELECT * FROM versions WHERE config_key = ? AND version = ?"
@@ -124,7 +127,7 @@ class RegistryTables:
         return int(self._db.execute(query, (str(key),)).fetchone()[0])
 
     def add_version(self, new: ModelVersion, reason: str) -> ModelVersion:
-        """Add a version and return it as stored; StorageError when SQLite cannot store one of its values."""
+        """Add a version and return it as stored. Raises StorageError if SQLite cannot store one of its values."""
         mappings = (json.dumps(part, allow_nan=False) for part in (new.data, new.train, new.gauntlet))
         row = (
             new.sha256, str(new.key), new.version, new.size_bytes, new.stage.value, new.arch, new.rules_digest,
@@ -214,14 +217,14 @@ def _wrap_decode_errors() -> Iterator[None]:
 
 
 def _decode_version(row: sqlite3.Row) -> ModelVersion:
-    plain = ("version", "sha256", "size_bytes", "arch", "rules_digest", "label", "trained_at", "elo", "parent")
+    plain_columns = ("version", "sha256", "size_bytes", "arch", "rules_digest", "label", "trained_at", "elo", "parent")
     with _wrap_decode_errors():
         return ModelVersion(
             key=ConfigKey.parse(row["config_key"]),
             stage=Stage(row["stage"]),
             registered_at=datetime.fromisoformat(row["registered_at"]),
             **{name: json.loads(row[name]) for name in ("data", "train", "gauntlet")},
-            **{name: row[name] for name in plain},
+            **{name: row[name] for name in plain_columns},
         )
 
 

@@ -15,7 +15,7 @@ NICE = 15
 
 
 def main() -> None:
-    """Merge; exit code 1 with the reason if the disk fails."""
+    """Merge the folder named on the command line. If that fails, print the reason and exit with code 1."""
     folder, before = sys.argv[1:]
     os.nice(NICE)
     try:

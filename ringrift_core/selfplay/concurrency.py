@@ -15,12 +15,13 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.game_loop import SelfplaySettings
 
-GAME_S = 900.0  # that a game may take on average
-GAMES_MIN = 64  # games; fewer leave a GPU idle
-GROWS_EVERY_S = 5.0  # at most doubling
-FAST_GROWTH_S = 1.0  # the same while the games would finish in time even at SAFE_RATE_SHARE of the measured rate
+GAME_S = 900.0  # the longest that a game should take on average
+GAMES_MIN = 64  # fewer games leave a GPU idle
+GROWS_EVERY_S = 5.0  # the limit is recomputed this often, and at most doubles each time
+# The interval on a GPU while twice as many games would finish in time even at SAFE_RATE_SHARE of the measured rate.
+FAST_GROWTH_S = 1.0
 SAFE_RATE_SHARE = 1 / 8
-RANDOM_GAMES = 32  # from which the length of a game is estimated
+RANDOM_GAMES = 32  # number of random games played to estimate the length of a game
 DECISION_SHARE = 0.5  # share of the plies of a game that are decisions: the others are forced
 
 
@@ -36,7 +37,7 @@ class ConcurrentGameLimit:
         memory_bytes_max: int | None = None,
         used_bytes: Callable[[], int] = lambda: int(psutil.Process().memory_info().rss),
     ) -> None:
-        """`memory_bytes_max` is for the whole process, whose current use `used_bytes` returns."""
+        """Create the limit. `memory_bytes_max` applies to the whole process, whose usage `used_bytes` returns."""
         self.count = min(slots, GAMES_MIN) if on_gpu else slots
         self._slots = slots
         self._positions_per_game = positions_per_game
@@ -45,44 +46,57 @@ class ConcurrentGameLimit:
         self._on_gpu = on_gpu
         self._baseline_bytes = used_bytes()
         self._baseline_games = 0
-        self._peak_games = self.count  # games so far, which the used memory is for
+        self._peak_games = self.count  # the highest limit so far, which determines the memory in use
         self._evaluated = 0
         self._since = 0.0
 
     def recompute_limit(self, now: float, evaluated: int) -> int:
-        """The number of games from now on; `evaluated` positions were evaluated since the start, `now` in seconds."""
+        """Update and return the number of games to keep in play.
+
+        `evaluated` is the number of positions evaluated since the start, and `now` is in seconds.
+        """
         if not self._since:
             self._evaluated = evaluated
             self._since = now
             if self._on_gpu:  # CUDA loads its libraries with the first batch
-                self._baseline_bytes, self._baseline_games = self._used_bytes(), self.count
-        elif (elapsed_s := now - self._since) >= FAST_GROWTH_S:
-            in_time = GAME_S * (evaluated - self._evaluated) / elapsed_s / self._positions_per_game
-            if elapsed_s < GROWS_EVERY_S and not (self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * in_time):
-                return self.count
-            self._evaluated = evaluated
-            self._since = now
-            wanted = max(min(GAMES_MIN, self._slots), min(2 * self.count, self._slots, int(in_time)))
-            floor = min(GAMES_MIN, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
-            self.count = max(floor, min(wanted, self._games_fitting_in_memory()))
-            self._peak_games = max(self._peak_games, self.count)
+                self._baseline_bytes = self._used_bytes()
+                self._baseline_games = self.count
+            return self.count
+
+        elapsed_s = now - self._since
+        if elapsed_s < FAST_GROWTH_S:
+            return self.count
+
+        # The games share the measured throughput, so this many can finish within GAME_S.
+        games_in_time = GAME_S * (evaluated - self._evaluated) / elapsed_s / self._positions_per_game
+        can_grow_early = self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * games_in_time
+        if elapsed_s < GROWS_EVERY_S and not can_grow_early:
+            return self.count
+        self._evaluated = evaluated
+        self._since = now
+
+        games_min = min(GAMES_MIN, self._slots)
+        target = max(games_min, min(2 * self.count, self._slots, int(games_in_time)))
+        floor = games_min if self._on_gpu else 1  # a node with little memory runs fewer processes
+        self.count = max(floor, min(target, self._games_fitting_in_memory()))
+        self._peak_games = max(self._peak_games, self.count)
         return self.count
 
     def _games_fitting_in_memory(self) -> int:
-        """How many games fit into the memory, by what those so far have taken."""
+        """Estimate how many games fit in memory, from the growth in memory per game since the baseline."""
         if self._memory_bytes_max is None:
             return self._slots
-        left = max(0, self._memory_bytes_max - self._baseline_bytes)
-        added = self._peak_games - self._baseline_games
-        taken = max(1, self._used_bytes() - self._baseline_bytes)
-        if not added:
-            return self._slots if left > taken else self._peak_games
-        return self._baseline_games + added * left // taken
+        budget_bytes = max(0, self._memory_bytes_max - self._baseline_bytes)
+        added_games = self._peak_games - self._baseline_games
+        added_bytes = max(1, self._used_bytes() - self._baseline_bytes)
+        if not added_games:
+            return self._slots if budget_bytes > added_bytes else self._peak_games
+        return self._baseline_games + added_games * budget_bytes // added_bytes
 
 
 def positions_per_game(key: ConfigKey, settings: SelfplaySettings) -> float:
-    """About how many positions a game needs, by the length of random games."""
+    """Estimate how many positions are evaluated in one game, from the length of random games."""
     batch = GameBatch.start(key, RANDOM_GAMES)
     batch.play_random(np.arange(1, RANDOM_GAMES + 1))
-    searched = settings.full_share * settings.sims + (1 - settings.full_share) * settings.cheap_sims
-    return float(DECISION_SHARE * batch.plies.mean() * (1 + searched))
+    mean_simulations = settings.full_share * settings.sims + (1 - settings.full_share) * settings.cheap_sims
+    return float(DECISION_SHARE * batch.plies.mean() * (1 + mean_simulations))

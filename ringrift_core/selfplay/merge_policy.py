@@ -5,15 +5,16 @@ small, so that the chosen ones come from many parts of the window. Only shards t
 from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
 """
 
-PARTS_MIN = 8  # fewer are not worth the copying
-MERGED_SAMPLES_MAX = 60_000  # of a merged shard
-LARGE_SAMPLES = MERGED_SAMPLES_MAX // PARTS_MIN  # larger ones would never fit into such a shard
-LARGE_SAMPLES_MAX = 500_000  # of a shard that is merged from large ones
-LARGE_AGE_S = 86_400.0  # of large shards that are merged, counted from the newest shard: games may pause
+PARTS_MIN = 8  # merging fewer shards is not worth the copying
+MERGED_SAMPLES_MAX = 60_000  # size limit of an ordinary merged shard
+LARGE_SAMPLES = MERGED_SAMPLES_MAX // PARTS_MIN  # shards above this size are large: PARTS_MIN do not fit in one
+LARGE_SAMPLES_MAX = 500_000  # size limit of a shard that is merged from large shards
+# Large shards are merged at this age. It is counted from the newest shard, because selfplay may be paused.
+LARGE_AGE_S = 86_400.0
 
 
 def merged_samples_max(samples: int) -> int:
-    """The most samples of a merged shard whose first part has this many."""
+    """Return the size limit of a merged shard whose first part has `samples` samples."""
     return LARGE_SAMPLES_MAX if samples > LARGE_SAMPLES else MERGED_SAMPLES_MAX
 
 

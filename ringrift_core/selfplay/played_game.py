@@ -21,8 +21,8 @@ OPENING = 2  # a random decision of the opening
 EXPLORED = 4  # sampled from the search's policy, and not the best decision
 FLAGS = FULL | OPENING | EXPLORED
 
-CHOICES_MAX = 1 << 16  # in one game
-VALUE_SLACK = 1e-3  # rounding of a mean of probabilities
+CHOICES_MAX = 1 << 16  # the most choices that one game may have
+VALUE_SLACK = 1e-3  # tolerance for rounding errors in a mean of probabilities
 SURPRISE_MAX = 65504.0  # the largest float16
 
 
@@ -33,23 +33,23 @@ class GameEnding:
     hash: int  # state hash of the final state
     winner: int  # agent 1..n
     ranks: tuple[int, ...]  # competition ranks 1..n, agent 1 first
-    reason: str  # one of those listed in docs/formats/game-record.md
+    reason: str  # docs/formats/game-record.md lists the reasons
     plies: int
 
     @staticmethod
     def of(games: GameBatch, rows: Sequence[int]) -> "list[GameEnding]":
-        """The endings of some games of a batch; InvariantError when one of them is not over."""
+        """Return the endings of the given games of a batch. Raises InvariantError if a game is not over."""
         agents = games.agent_of_seat
         winners = games.winner
         plies = games.plies
         reasons = games.reasons()
         endings = []
-        for row, value, ranks in zip(rows, games.hashes(rows), games.ranks(rows), strict=True):
+        for row, state_hash, ranks in zip(rows, games.hashes(rows), games.ranks(rows), strict=True):
             if reasons[row] == "active":
                 raise InvariantError(f"game {row} of the batch is not over")
             winner = int(agents[row, winners[row] - 1])
-            by_agent = tuple(ranks[np.argsort(agents[row])].tolist())
-            endings.append(GameEnding(int(value), winner, by_agent, reasons[row], int(plies[row])))
+            agent_ranks = tuple(ranks[np.argsort(agents[row])].tolist())
+            endings.append(GameEnding(int(state_hash), winner, agent_ranks, reasons[row], int(plies[row])))
         return endings
 
 
@@ -67,10 +67,10 @@ class PlayedGame:
     root_values: Float32Array  # [samples, players] win probability by agent, agent 1 first
     surprise: Float32Array  # [samples] KL divergence of the target from the prior, nats
     players: tuple[int, ...]  # by agent: index into the manifest's table of players
-    seed: int  # of this game, 0 .. 2^64 - 1
-    number: int  # of this game in its run, from 0
+    seed: int  # the game's own seed, 0 .. 2^64 - 1
+    number: int  # the game's index in its run, from 0
     ending: GameEnding
-    takeover: int | None = None  # choices that earlier nets or jobs made; None if unknown
+    takeover: int | None = None  # number of choices made before the last net and job took over; None if unknown
 
     @property
     def policy_target_mask(self) -> npt.NDArray[np.bool_]:
@@ -80,26 +80,28 @@ class PlayedGame:
 
 
 def check_record_consistency(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
-    """InvariantError when the parts of a game do not fit together. It is not replayed here."""
+    """Raise InvariantError if the parts of a game's record do not fit together. The game is not replayed."""
     samples = int(game.policy_target_mask.sum())
-    sizes = (
+    shape_checks = (
         game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
         game.flags.dtype == np.uint8 and game.flags.shape == game.choices.shape,
         len(game.targets) == samples and game.surprise.shape == (samples,),
         game.root_values.shape == (samples, key.players),
         len(game.players) == len(game.ending.ranks) == key.players,
     )
-    if not all(sizes):
+    if not all(shape_checks):
         raise InvariantError(f"game {game.number}: choices, flags, targets, values and players do not fit together")
-    numbers = (
+
+    range_checks = (
         not (game.flags & ~np.uint8(FLAGS)).any(),
         all(0 <= player < table_size for player in game.players),
         0 <= game.seed < 1 << 64 and 0 <= game.number < 1 << 63,
         game.ending.reason in END_REASONS[1:] and 1 <= game.ending.winner <= key.players,
         all(1 <= rank <= key.players for rank in game.ending.ranks) and 0 < game.ending.plies < 1 << 15,
     )
-    if not all(numbers):
+    if not all(range_checks):
         raise InvariantError(f"game {game.number}: a flag, player, seed, number or ending is out of its range")
+
     _check_search_results(game)
 
 
@@ -109,6 +111,7 @@ def _check_search_results(game: PlayedGame) -> None:
             raise InvariantError(
                 f"game {game.number}: a policy target is not a distribution over two decisions or more"
             )
+
     values = game.root_values
     surprise = game.surprise
     if not (np.isfinite(values).all() and np.isfinite(surprise).all()):

@@ -25,13 +25,13 @@ from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import is_read_error
 
-NICE = 10  # as jobs: what is read later counts later
-BATCH_GAMES_MAX = 256  # whose samples are in memory at once
-EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
+NICE = 10  # the same priority as jobs; a late check only delays the counting of a shard
+BATCH_GAMES_MAX = 256  # the samples of at most this many games are in memory at once
+EVALUATIONS_MAX = 10_000  # cap on the evaluations claimed per decision, above what any search takes
 
 
 def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
-    """Read the files that a request names."""
+    """Replay and audit a shard, and look for other shards' games in it, as far as the request asks."""
     response = ShardCheckResponse()
     if request.replay:
         verdict = check_shard(request.shard)
@@ -39,55 +39,66 @@ def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
             return ShardCheckResponse(problem=verdict.reason, is_unreadable=True)
         if verdict.fault is not None or verdict.manifest is None:
             return ShardCheckResponse(problem=verdict.reason.removeprefix(f"{request.shard}: "), is_false=True)
+
         counts = verdict.manifest.counts
         header = verdict.manifest.header
-        claimed = header.evaluations if verdict.manifest.searched_by_net else 0
-        evaluations = min(claimed, EVALUATIONS_MAX * counts.decisions)
+        claimed_evaluations = header.evaluations if verdict.manifest.searched_by_net else 0
+        evaluations = min(claimed_evaluations, EVALUATIONS_MAX * counts.decisions)
         response = ShardCheckResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
-        began = monotonic()
+
+        started_at = monotonic()
         try:
-            compared = audit_shard(request) if request.player else AuditCounts()
+            audit_counts = audit_shard(request) if request.player else AuditCounts()
             is_auditable = request.player and not verdict.manifest.may_have_older_net_samples
             auditable = int(count_auditable_samples(read_shard(request.shard)).sum()) if is_auditable else 0
         except StorageError as error:
             is_unreadable = is_read_error(error)
             return ShardCheckResponse(problem=str(error), is_false=not is_unreadable, is_unreadable=is_unreadable)
-        audit = {"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
+        audit = {"compared": audit_counts, "auditable": auditable, "searched_s": monotonic() - started_at}
         response = response.model_copy(update=audit)
+
     try:
-        found = find_contained_shards(request.shard, request.parts) if request.parts else []
+        contained_names = find_contained_shards(request.shard, request.parts) if request.parts else []
     except StorageError as error:
         return ShardCheckResponse(problem=str(error), is_unreadable=is_read_error(error))
-    return response.model_copy(update={"found": tuple(found)})
+    return response.model_copy(update={"found": tuple(contained_names)})
 
 
 def audit_shard(request: ShardCheckRequest) -> AuditCounts:
     """Search some of a shard's games again; the sender cannot know which."""
     shard = read_shard(request.shard)
     rng = np.random.default_rng(secrets.randbits(64))
-    number = min(request.games_max, int(request.share * len(shard) + rng.random()))
+    # Round at random, so that small shards are also audited at the requested share on average.
+    game_count = min(request.games_max, int(request.share * len(shard) + rng.random()))
     samples = count_auditable_samples(shard)
-    named = _try_load_evaluator(request.player, shard.manifest.header.config_key) if number and samples.any() else None
-    if named is None:
+    player = (
+        _try_load_evaluator(request.player, shard.manifest.header.config_key) if game_count and samples.any() else None
+    )
+    if player is None:
         return AuditCounts()
-    first, last = _choose_audit_games(samples, number * LAST_SAMPLES, rng)
-    compared = AuditCounts()
+
+    first, last = _choose_audit_games(samples, game_count * LAST_SAMPLES, rng)
+    counts = AuditCounts()
     deadline = monotonic() + request.limit_s
-    batch = last - first if named.on_gpu else 1  # a GPU takes about as long for all games as for one
+    batch = last - first if player.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
-        began = monotonic()
+        started_at = monotonic()
         batch = min(batch, BATCH_GAMES_MAX)
-        compared += audit_by_repeat_search(shard, first, min(last, first + batch), named.evaluator, rng)
+        counts += audit_by_repeat_search(shard, first, min(last, first + batch), player.evaluator, rng)
         first = first + batch
-        game_s = (monotonic() - began) / batch
+        game_s = (monotonic() - started_at) / batch
+        # Double the batch, as far as the remaining time allows.
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
-        if batch < 1 or CheatingTest().find_violation(compared):
+        if batch < 1 or CheatingTest().find_violation(counts):
             break
-    return compared
+    return counts
 
 
 def _choose_audit_games(samples: IntArray, wanted: int, rng: np.random.Generator) -> tuple[int, int]:
-    """A random range of games with up to `wanted` of the `samples` [games]: more games where each has fewer."""
+    """Choose a random range `first .. last - 1` of games with at most `wanted` auditable samples in total.
+
+    `samples` has the number of auditable samples of each game.
+    """
     ends = np.cumsum(samples)
     starts = ends - samples
     latest = np.searchsorted(starts, ends[-1] - wanted)  # from here the range reaches the last game
@@ -97,7 +108,7 @@ def _choose_audit_games(samples: IntArray, wanted: int, rng: np.random.Generator
 
 @lru_cache(maxsize=4)
 def _try_load_evaluator(player: str, key: ConfigKey) -> NamedEvaluator | None:
-    """The evaluator of a player; None if its net cannot be read here, which says nothing about the games."""
+    """Load a player's evaluator. Return None if this node cannot, which is not the fault of the shard."""
     try:
         return load_evaluator(player, key, deterministic=True)
     except (RingriftError, ModuleNotFoundError) as error:  # a node that only coordinates may have no torch

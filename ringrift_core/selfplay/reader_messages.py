@@ -9,11 +9,11 @@ from ringrift_core.selfplay.shard_manifest import GAMES_MAX
 
 
 class ShardCheckRequest(BaseModel):
-    """What to do with a shard: replay its games, and look for those of `parts`, other shards, in it.
+    """A request to replay a shard's games, to audit them, or to look in it for the games of the shards `parts`.
 
-    With a `player` (heuristic, random or the file of a net) a `share` of the games is searched again, `games_max` at
-    most; more in proportion if a change of net leaves fewer samples of each to compare.
-    On a CPU no further search starts after `limit_s`.
+    An audit needs a `player`: heuristic, random or the file of a net. It searches a `share` of the games again, up to
+    `games_max`. If a change of net leaves fewer samples per game to compare, it takes proportionally more games. On a
+    CPU no further search starts after `limit_s`.
     """
 
     model_config = ConfigDict(frozen=True)
@@ -28,17 +28,17 @@ class ShardCheckRequest(BaseModel):
 
 
 class ShardCheckResponse(BaseModel):
-    """What was found; the counts are those of replayed games."""
+    """The result of a ShardCheckRequest. The counts are 0 unless the games were replayed."""
 
     model_config = ConfigDict(frozen=True)
 
     problem: str = ""  # why the shard cannot be used
-    is_false: bool = False  # its games were not played as it says, whoever reads it
+    is_false: bool = False  # the shard's content is invalid, so any node would reject it
     is_unreadable: bool = False  # the problem is this node's disk, not the shard
     games: int = 0
     rows: int = 0
-    evaluations: int = 0  # as the manifest says, within reason
-    compared: AuditCounts = AuditCounts()  # with the games that were searched again
+    evaluations: int = 0  # the manifest's claim, capped at a plausible number
+    compared: AuditCounts = AuditCounts()  # the result of the audit
     auditable: int = 0  # samples of the whole shard whose targets and values can be compared
-    searched_s: float = 0.0  # how long that took
-    found: tuple[str, ...] = ()  # names of the parts whose games are all in it
+    searched_s: float = 0.0  # duration of the audit
+    found: tuple[str, ...] = ()  # names of the parts whose games are all in the shard

@@ -7,8 +7,7 @@ import numpy.typing as npt
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds
-from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules import jit
+from ringrift_core.game.rules import array_layout, jit
 from ringrift_core.selfplay.kernels.replay import observe_samples
 from ringrift_core.selfplay.played_game import FULL, Float32Array
 from ringrift_core.selfplay.shard_arrays import IntArray, dequantize_policy
@@ -44,15 +43,19 @@ class Samples:
 
 
 def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
-    """The samples of the games first .. last - 1; StorageError when a game does not replay."""
+    """Replay the games first .. last - 1 and return their samples. Raises StorageError if one does not replay."""
     columns = replayer.columns
     replayed = replayer.replay(first, last)
     samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
     game_of, choice_of = _game_and_choice_indices(replayer, first, last)
     cells, values = _encode_observations(replayer, replayed.states)
+
+    # The policy targets of the shard lie end to end. Cut out those of these samples.
     offsets = replayer.id_offsets[samples.start : samples.stop + 1]
     entries = slice(offsets[0], offsets[-1])
     offsets = offsets - offsets[0]
+
+    # Results are stored by agent, but the net sees seats relative to the player to move.
     agents = _agents_by_relative_seat(replayed.states, replayer.seats)
     root_values = columns.root_values[samples].astype(np.float32)
     return Samples(
@@ -68,12 +71,14 @@ def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
         surprise=columns.surprise[samples].astype(np.float32),
         states=replayed.states,
         row_of=np.stack([game_of + first, choice_of], axis=1),
-        turns_left=(replayed.finals[game_of, at.TURN] - replayed.states[:, at.TURN]).astype(np.int64),
+        turns_left=(replayed.finals[game_of, array_layout.TURN] - replayed.states[:, array_layout.TURN]).astype(
+            np.int64
+        ),
     )
 
 
 def _game_and_choice_indices(replayer: ShardReplayer, first: int, last: int) -> tuple[IntArray, IntArray]:
-    """For each sample the number of its game, counted from `first`, and of its choice within the game."""
+    """Return each sample's game, counted from `first`, and the index of its choice within that game."""
     offsets = replayer.choice_offsets
     flags = replayer.columns.flags[offsets[first] : offsets[last]]
     choices = np.flatnonzero(flags & FULL) + offsets[first]
@@ -96,29 +101,35 @@ def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[I
 
 
 def _agents_by_relative_seat(states: Int16Array, seats: int) -> IntArray:
-    """Agent, from 0, on each relative seat, [B, players]."""
-    seat_of = (states[:, at.PLAYER, None] - 1 + np.arange(seats)) % seats
-    agents: IntArray = np.take_along_axis(_read_per_seat_values(states, at.AGENT, seats), seat_of, axis=1) - 1
+    """Return the agent, numbered from 0, on each relative seat, [B, players]."""
+    seat_of = (states[:, array_layout.PLAYER, None] - 1 + np.arange(seats)) % seats
+    agents: IntArray = np.take_along_axis(_read_per_seat_values(states, array_layout.AGENT, seats), seat_of, axis=1) - 1
     return agents
 
 
 def _read_per_seat_values(states: Int16Array, block: int, seats: int) -> IntArray:
-    """The words of a state that hold one value per seat, seat 1 first, [B, players]."""
+    """Read the per-seat field at offset `block` from each state, seat 1 first, [B, players]."""
     return states[:, block + 1 : block + 1 + seats].astype(np.int64)
 
 
 def _ownership_targets(
     replayer: ShardReplayer, replayed: ReplayedStates, game_of: IntArray, agents: IntArray
 ) -> Int8Array:
+    """Return who owns each cell at the end of the game, as relative seat + 1, or 0 for nobody, [B, cells]."""
     seats = replayer.seats
     finals = replayed.finals
-    owners = finals[:, at.CODE : at.CODE + replayer.board.cell_count].astype(np.int64) - at.COLLAPSED
+
+    # The code of a collapsed cell is COLLAPSED plus its owner's seat.
+    codes = finals[:, array_layout.CODE : array_layout.CODE + replayer.board.cell_count].astype(np.int64)
+    owners = codes - array_layout.COLLAPSED
     owners[owners < 0] = 0
-    final_agents = _read_per_seat_values(finals, at.AGENT, seats) - 1
-    relative = np.argsort(agents, axis=1)  # relative seat of each agent at the sample
-    seen = np.zeros((len(agents), seats + 1), np.int8)  # by final seat, 0 = nobody
-    seen[:, 1:] = np.take_along_axis(relative, final_agents[game_of], axis=1) + 1
-    ownership: Int8Array = np.take_along_axis(seen, owners[game_of], axis=1)
+
+    # Seats may be swapped after the sample, so map final seat -> agent -> relative seat at the sample.
+    final_agents = _read_per_seat_values(finals, array_layout.AGENT, seats) - 1
+    relative_seats = np.argsort(agents, axis=1)  # relative seat of each agent at the sample
+    label_by_seat = np.zeros((len(agents), seats + 1), np.int8)  # by final seat, 0 = nobody
+    label_by_seat[:, 1:] = np.take_along_axis(relative_seats, final_agents[game_of], axis=1) + 1
+    ownership: Int8Array = np.take_along_axis(label_by_seat, owners[game_of], axis=1)
     return ownership
 
 
@@ -126,12 +137,15 @@ def _score_targets(replayer: ShardReplayer, finals: Int16Array) -> Float32Array:
     """Rings eliminated and territory by agent, as fractions of the amount that wins, [games, players, 2]."""
     board = replayer.board
     seats = replayer.seats
-    stalemate = finals[:, at.REASON, None] >= at.STALEMATE_TERRITORY
-    rings = _read_per_seat_values(finals, at.ELIMINATED, seats) + stalemate * _read_per_seat_values(
-        finals, at.HAND, seats
-    )  # R176
-    territory = _read_per_seat_values(finals, at.TERRITORY, seats)
+
+    # In a stalemate, rings in hand count as eliminated (R176).
+    is_stalemate = finals[:, array_layout.REASON, None] >= array_layout.STALEMATE_TERRITORY
+    eliminated_rings = _read_per_seat_values(finals, array_layout.ELIMINATED, seats)
+    rings_in_hand = _read_per_seat_values(finals, array_layout.HAND, seats)
+    rings = eliminated_rings + is_stalemate * rings_in_hand
+    territory = _read_per_seat_values(finals, array_layout.TERRITORY, seats)
     by_seat = np.stack([rings / board.rings_to_win(seats), territory / board.territory_to_win(seats)], axis=2)
-    seat_of = np.argsort(_read_per_seat_values(finals, at.AGENT, seats), axis=1)
+
+    seat_of = np.argsort(_read_per_seat_values(finals, array_layout.AGENT, seats), axis=1)
     scores: Float32Array = np.take_along_axis(by_seat, seat_of[:, :, None], axis=1).astype(np.float32)
     return scores

@@ -31,9 +31,10 @@ from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
 IntArray = npt.NDArray[np.int64]
 Float16Array = npt.NDArray[np.float16]
 
-UNPACKED_BYTES_MAX = 1 << 30  # of all arrays together; 2,000 games on the largest board need a quarter of it
+UNPACKED_BYTES_MAX = 1 << 30  # limit for all arrays together; 2,000 games on the largest board need a quarter
 DEFLATE_LEVEL = 6
 FIRST_DATE = (1980, 1, 1, 0, 0, 0)  # the earliest date of a zip file; always the same, for equal bytes
+ZIP_SYSTEM_UNIX = 3  # recorded as the creating system on every platform, for equal bytes
 SCALE = 255  # quantised value of the largest entry in a policy target
 SQUARES = np.arange(SCALE + 1, dtype=np.int64) ** 2
 ZIP_ERRORS = (  # what the standard library raises on damaged zip files
@@ -67,7 +68,7 @@ class ShardColumns:
 
     @staticmethod
     def from_games(games: Sequence[PlayedGame]) -> "ShardColumns":
-        """The columns of some games that have passed `check_record_consistency`."""
+        """Pack games into columns. They must have passed `check_record_consistency`."""
         samples = [target for game in games for target in game.targets]
         endings = [game.ending for game in games]
         return ShardColumns(
@@ -90,20 +91,22 @@ class ShardColumns:
 
     @staticmethod
     def concatenate(parts: "Sequence[ShardColumns]") -> "ShardColumns":
-        """The games of several shards, one after the other; all must have the same table of players."""
+        """Join the columns of several shards, which must all have the same table of players."""
         names = [column.name for column in fields(ShardColumns)]
         return ShardColumns(**{name: np.concatenate([getattr(part, name) for part in parts]) for name in names})
 
     def slice_games(self, first: int, last: int) -> "ShardColumns":
-        """The games first .. last - 1."""
+        """Return the columns of the games first .. last - 1."""
         choices = slice(*counts_to_offsets(self.counts)[[first, last]])
-        samples = slice(*np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])[[choices.start, choices.stop]])
+        samples_before_choice = np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])
+        samples = slice(*samples_before_choice[[choices.start, choices.stop]])
         entries = slice(*counts_to_offsets(self.policy_counts)[[samples.start, samples.stop]])
-        parts = {"choices": choices, "flags": choices, "policy": entries}
-        parts |= dict.fromkeys(("policy_counts", "root_values", "surprise"), samples)
-        return ShardColumns(
-            **{it.name: getattr(self, it.name)[parts.get(it.name, slice(first, last))] for it in fields(ShardColumns)}
-        )
+
+        # Most columns have one entry per game. The others are indexed by choice, sample or policy entry.
+        slices = {column.name: slice(first, last) for column in fields(ShardColumns)}
+        slices.update(choices=choices, flags=choices, policy=entries)
+        slices.update(policy_counts=samples, root_values=samples, surprise=samples)
+        return ShardColumns(**{name: getattr(self, name)[rows] for name, rows in slices.items()})
 
     def count_totals(self) -> ShardCounts:
         """The number of games, plies, decisions and samples."""
@@ -115,12 +118,13 @@ class ShardColumns:
         )
 
     def to_npz(self, level: int = DEFLATE_LEVEL) -> bytes:
-        """The `.npz` encoding, the same bytes for the same content; InvariantError when it is too large for one shard.
+        """Encode the columns as a `.npz` file. The same content always gives the same bytes.
 
-        A lower compression `level` takes less time.
+        A lower compression `level` takes less time. Raises InvariantError if there is too much for one shard.
         """
         if sum(getattr(self, column.name).nbytes for column in fields(self)) > UNPACKED_BYTES_MAX // 2:
             raise InvariantError("too many games for one shard; write several")
+
         buffer = io.BytesIO()
         with zipfile.ZipFile(buffer, "w") as archive:
             for column in fields(self):
@@ -128,13 +132,13 @@ class ShardColumns:
                 np.lib.format.write_array(member, getattr(self, column.name), (1, 0), allow_pickle=False)
                 info = zipfile.ZipInfo(f"{column.name}.npy", FIRST_DATE)
                 info.compress_type = zipfile.ZIP_DEFLATED
-                info.create_system = 3
+                info.create_system = ZIP_SYSTEM_UNIX
                 archive.writestr(info, member.getvalue(), compresslevel=level)
         return buffer.getvalue()
 
     @staticmethod
     def from_npz(content: bytes, manifest: ShardManifest) -> "ShardColumns":
-        """Read the `.npz` encoding of a shard with this manifest; StorageError says what does not fit."""
+        """Decode the `.npz` file of a shard. Raises StorageError if it is invalid or contradicts the manifest."""
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as archive:
                 columns = _NpzReader(archive, manifest).read_columns()
@@ -145,13 +149,13 @@ class ShardColumns:
 
 
 def quantize_policy(target: Float32Array) -> Uint8Array:
-    """A policy target in 8 bits: square roots scaled so that the largest entry is 255."""
+    """Store a policy target in 8 bits per entry: square roots, scaled so that the largest is 255."""
     roots: Uint8Array = np.rint(np.sqrt(target / target.max()) * SCALE).astype(np.uint8)
     return roots
 
 
 def dequantize_policy(policy: Uint8Array, offsets: IntArray) -> Float32Array:
-    """Undo `quantize_policy` for many targets at once; each sums to one. None may be empty or all zero."""
+    """Undo `quantize_policy` for many targets, normalising each. No target may be empty or all zero."""
     if len(offsets) == 1:
         return np.zeros(0, np.float32)
     squares = SQUARES[policy]
@@ -161,7 +165,7 @@ def dequantize_policy(policy: Uint8Array, offsets: IntArray) -> Float32Array:
 
 
 def counts_to_offsets(counts: npt.NDArray[np.unsignedinteger]) -> IntArray:
-    """The start of each list in an array that holds them end to end, and the end of the last one, [lists + 1]."""
+    """Turn the lengths of lists stored end to end into their start offsets and the final end, [lists + 1]."""
     offsets = np.zeros(len(counts) + 1, np.int64)
     np.cumsum(counts, out=offsets[1:], dtype=np.int64)
     return offsets
@@ -205,7 +209,7 @@ class _NpzReader:
         )
 
     def read_array(self, name: str, dtype: type[np.generic], *shape: int) -> npt.NDArray[Any]:
-        """Read one array; StorageError unless it has exactly this type and shape."""
+        """Read one array. Raises StorageError unless it has exactly this type and shape."""
         header = _npy_header(np.dtype(dtype), shape)
         size = len(header) + int(np.prod(shape, dtype=np.int64)) * np.dtype(dtype).itemsize
         info = self.archive.getinfo(f"{name}.npy")
@@ -213,6 +217,7 @@ class _NpzReader:
             raise StorageError(
                 f"invalid shard: the array {name} has {info.file_size} bytes, but the manifest's counts require {size}"
             )
+
         with self.archive.open(info) as member:
             content = member.read(size + 1)
         if len(content) != size or not content.startswith(header):
@@ -221,7 +226,7 @@ class _NpzReader:
 
 
 def _npy_header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
-    """The header of an array file of this type and shape; headers read are compared with it, never parsed."""
+    """Build the expected `.npy` header. Untrusted headers are compared with it instead of being parsed."""
     stream = io.BytesIO()
     header = {"descr": np.lib.format.dtype_to_descr(dtype), "fortran_order": False, "shape": shape}
     np.lib.format.write_array_header_1_0(stream, header)
@@ -229,7 +234,7 @@ def _npy_header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
 
 
 def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
-    """StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
+    """Raise StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
     seats = manifest.header.config_key.players
     full = (columns.flags & FULL) != 0
     counts = columns.counts
@@ -238,7 +243,8 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
     winners = columns.winners
     ranks = columns.ranks
     reasons = columns.reasons
-    for problem, sound in (
+
+    for problem, is_valid in (
         ("there are no games, or a game has no choices recorded", len(counts) > 0 and counts.min() > 0),
         ("a game is too long (too many choices recorded)", not len(counts) or counts.max() <= CHOICES_MAX),
         (
@@ -260,7 +266,7 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
         ("a game ended for an unknown reason", ((reasons >= 1) & (reasons < len(END_REASONS))).all()),
         ("the largest entry of each policy target must be 255", _is_policy_max_scaled(columns)),
     ):
-        if not sound:
+        if not is_valid:
             raise StorageError(f"invalid shard: {problem}")
 
 

@@ -18,12 +18,12 @@ from ringrift_core.storage import fsync_folder, is_read_error, make_folder, writ
 class ShardVerdict:
     """The result of checking one shard."""
 
-    path: Path  # of the `.npz`
+    path: Path  # the shard's `.npz` file
     fault: ShardFault | None  # None: the shard is sound
     reason: str  # what is wrong and where; "" when sound
     manifest: ShardManifest | None = None  # None when it could not be read
     game_ids: tuple[str, ...] = ()  # empty when the games do not replay
-    known_games: int = 0  # number of them that other shards also have
+    known_games: int = 0  # number of its games that other shards also have
     is_unreadable: bool = False  # a read has failed, so the shard may be sound
 
 
@@ -45,6 +45,7 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Sha
         _check_games(arrays, shard)
     except ShardError as error:
         return ShardVerdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
+
     ids = tuple(shard.game_ids())
     holders = [known[game] for game in ids if game in known] if known else []
     fault = None
@@ -69,10 +70,11 @@ def _check_games(arrays: Path, shard: Shard) -> None:
         shard.replayer().check_all_games()
     except StorageError as error:
         raise ShardError(ShardFault.REPLAY, f"{arrays}: {error}") from error
-    if (found := shard.columns.count_totals()) != manifest.counts:
+    counts = shard.columns.count_totals()
+    if counts != manifest.counts:
         raise ShardError(
             ShardFault.COUNTS,
-            f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {found}",
+            f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {counts}",
         )
 
 
@@ -81,18 +83,19 @@ def check_folder(folder: Path, now_s: float) -> FolderCheckResult:
 
     Parts of a merged shard that still exist are not duplicates of it.
     """
-    known: dict[str, str] = {}
+    shard_by_game: dict[str, str] = {}
     verdicts = []
     paths = list_shard_paths(folder)
     manifests = {path: manifest for path in paths if (manifest := _try_read_manifest(path)) is not None}
-    merged = {part.stem for manifest in manifests.values() for part in manifest.parts}
-    # those that are named by their content first, so that a copy counts as the duplicate
+    merged_stems = {part.stem for manifest in manifests.values() for part in manifest.parts}
+
+    # Check correctly named shards first, so that a renamed copy is the one reported as a duplicate.
     well_named = {path for path, manifest in manifests.items() if manifest.stem == path.stem}
     for path in sorted(paths, key=lambda path: (path not in well_named, path)):
-        verdict = check_shard(path, None if path.stem in merged else known)
+        verdict = check_shard(path, None if path.stem in merged_stems else shard_by_game)
         verdicts.append(verdict)
-        if verdict.fault is None and path.stem not in merged:
-            known.update(dict.fromkeys(verdict.game_ids, path.stem))
+        if verdict.fault is None and path.stem not in merged_stems:
+            shard_by_game.update(dict.fromkeys(verdict.game_ids, path.stem))
     return FolderCheckResult(tuple(verdicts), tuple(list_abandoned_files(folder, now_s)))
 
 
@@ -104,7 +107,7 @@ def _try_read_manifest(path: Path) -> ShardManifest | None:
 
 
 def quarantine_shard(path: Path, reason: str) -> Path:
-    """Move a shard to `quarantine/` in its folder, with a file that gives the reason; returns its new path."""
+    """Move a shard to `quarantine/` in its folder, with a file that gives the reason. Return its new path."""
     arrays = path.with_suffix(ARRAYS_SUFFIX)
     folder = arrays.parent / QUARANTINE
     make_folder(folder)
@@ -113,12 +116,14 @@ def quarantine_shard(path: Path, reason: str) -> Path:
     while any(target.with_suffix(ending).exists() for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX)):
         count += 1
         target = folder / f"{arrays.stem}-{count}{ARRAYS_SUFFIX}"
+
     try:
         for ending in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):  # manifest first: without it the arrays are no longer a shard
             if arrays.with_suffix(ending).exists():
                 arrays.with_suffix(ending).rename(target.with_suffix(ending))
     except OSError as error:
         raise StorageError(f"{arrays}: cannot be moved to {folder}: {error.strerror}") from error
+
     note = {"form": "ringrift.quarantine/1", "shard": arrays.name, "reason": reason}
     write_atomic(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
     fsync_folder(folder)

@@ -11,10 +11,10 @@ LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long
 
 
 def list_shard_paths(folder: Path) -> list[Path]:
-    """The `.npz` path of every manifest in a folder, sorted; StorageError when it cannot be listed.
+    """List the `.npz` paths of the shards in a folder, sorted. Raises StorageError if it cannot be listed.
 
-    Other JSON files are left out: a manifest is named like a shard or has arrays next to it. So are the training files
-    of the original AI service, which must never be quarantined or deleted.
+    A JSON file counts as a manifest if it is named like a shard or has arrays next to it. The training files of the
+    original AI service are left out, because they must never be quarantined or deleted.
     """
     return sorted(
         path.with_suffix(ARRAYS_SUFFIX)
@@ -25,7 +25,7 @@ def list_shard_paths(folder: Path) -> list[Path]:
 
 
 def list_abandoned_files(folder: Path, now_s: float) -> list[Path]:
-    """Files of killed writers: unfinished ones, and arrays without a manifest, that have not changed for an hour."""
+    """List what killed writers have left: temporary files and arrays without a manifest, unchanged for an hour."""
     files = _list_files(folder)
     return [path for path in files if _is_partly_written(path) and _age_s(path, now_s) >= LEFTOVER_AGE_S]
 

@@ -1,7 +1,7 @@
 """Counts all samples that were ever made, including those in deleted shards: an index of shards in one SQLite file.
 
     index = ShardIndex(Path("data/shards.sqlite"))
-    found = index.scan(Path("data/shards"))
+    result = index.scan(Path("data/shards"))
     index.totals(key).samples
 
 A scan lists the folder and reads only manifests that are new, so it can run every few seconds. A shard that is gone
@@ -45,7 +45,7 @@ SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), 
 FROM shards WHERE state != 'quarantined'
 """
 
-ShardIndexRow = tuple[str, str, int, int, int, str, str]  # of the table `shards`
+ShardIndexRow = tuple[str, str, int, int, int, str, str]  # a row of the table `shards`
 
 
 class ShardPresence(StrEnum):
@@ -63,9 +63,9 @@ class ShardTotals:
     games: int = 0
     samples: int = 0
     evaluations: int = 0  # positions that nets evaluated in selfplay; those of the heuristic are not counted
-    newest_at: datetime | None = None  # of any shard, deleted ones included
+    newest_at: datetime | None = None  # creation time of the newest shard, even if it has been deleted
     shards: int = 0
-    shards_kept: int = 0  # of these, still in a folder
+    shards_kept: int = 0  # shards that are still in a folder
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +83,8 @@ class ShardScanResult:
     totals: Mapping[str, ShardTotals]  # by config key
     new: int  # shards that this folder did not have at its last scan
     gone: int  # shards that have gone from the folder since then
-    refused: tuple[RefusedShard, ...]  # all in the folder, sorted by name
-    is_complete: bool = True  # False: it has read as many manifests as it should, and there are more
+    refused: tuple[RefusedShard, ...]  # all refused shards in the folder, sorted by name
+    is_complete: bool = True  # False if the scan stopped at its limit, so there may be more new shards
 
     def of(self, key: ConfigKey) -> ShardTotals:
         """The totals of one configuration."""
@@ -112,26 +112,29 @@ class ShardIndex:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
 
     def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScanResult:
-        """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
+        """Update the index from a folder.
 
-        It adds at most `most` shards, by default all that are new. With `names` the folder is not listed, but taken to
-        hold these shards.
+        `most` limits the number of shards added. If `names` is given, it is used instead of a listing of the folder.
+        Raises StorageError if the folder cannot be listed or the index is damaged.
 
         A scan is one transaction: after a kill the index is unchanged, and the next scan finds the same differences.
         """
         place = self._relative_path(folder)
         with self._database.read_transaction() as connection:
-            known = _load_indexed(connection, place)
-        # after `known`, so that a concurrent scan loses nothing
+            indexed = _load_indexed(connection, place)
+        # List the folder after reading the index, so that a concurrent scan loses nothing.
         present = set(_list_shard_stems(folder)) if names is None else names
-        change = _diff_folder(folder, present, known, most)
-        if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
+        change = _diff_folder(folder, present, indexed, most)
+
+        has_changed = change.found or change.gone or change.refused != indexed.refused
+        if not has_changed and self._database.path.exists():
             with self._database.read_transaction() as connection:
                 totals = _query_totals(connection)
         else:
             with self._database.write_transaction() as connection:
                 _apply_diff_to_index(connection, place, change)
                 totals = _query_totals(connection)
+
         suffix = shard_manifest.MANIFEST_SUFFIX
         refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem][1]) for stem in sorted(change.refused))
         return ShardScanResult(
@@ -159,30 +162,31 @@ def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
     return _IndexedShards({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
 
 
-def _diff_folder(folder: Path, present: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
-    """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
-    found = list[shard_manifest.ShardManifest]()
+def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit: int | None) -> _FolderDiff:
+    """Compare a folder with its entries in the index. Only new manifests are read, up to `limit` valid ones."""
+    manifests = list[shard_manifest.ShardManifest]()
     refused = dict[str, tuple[str, str]]()
-    for stem in sorted(present - known.stems):
-        if len(found) == most:
+    for stem in sorted(present - indexed.stems):
+        if len(manifests) == limit:
             break
         path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
         version = _file_fingerprint(path)
         if version is None:  # deleted since it was listed
             continue
-        if stem in known.refused and known.refused[stem][0] == version:
-            refused[stem] = known.refused[stem]
+        if stem in indexed.refused and indexed.refused[stem][0] == version:
+            refused[stem] = indexed.refused[stem]
             continue
         try:
-            found.append(_read_valid_manifest(path))
+            manifests.append(_read_valid_manifest(path))
         except UnreadableError as error:  # without a version, so that the next scan reads it again
             refused[stem] = "", str(error).removeprefix(f"{path}: ")
         except StorageError as error:
             if _file_fingerprint(path) is not None:
                 refused[stem] = version, str(error).removeprefix(f"{path}: ")
-    gone = known.stems - present
+
+    gone = indexed.stems - present
     quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
-    return _FolderDiff(tuple(found), refused, gone, quarantined)
+    return _FolderDiff(tuple(manifests), refused, gone, quarantined)
 
 
 def _list_shard_stems(folder: Path) -> Iterator[str]:
@@ -209,14 +213,14 @@ def _list_file_names(folder: Path) -> list[str]:
 
 
 def _file_fingerprint(path: Path) -> str | None:
-    """A string that changes when a file is replaced; None if the file is missing."""
+    """Return a string that changes when the file is replaced, or None if the file is missing."""
     if (state := stat_if_exists(path)) is None:
         return None
     return f"{state.st_size} {state.st_mtime_ns} {state.st_ino}"
 
 
 def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
-    """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
+    """Read a shard's manifest. Raises StorageError with the reason if the shard must not be counted."""
     manifest = shard_manifest.ShardManifest.parse(read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
         raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
@@ -235,26 +239,30 @@ def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _Fo
     )
     parts = [row for manifest in change.found for row in _merged_source_rows(manifest)]
     connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
-    added = [(place, manifest.stem) for manifest in change.found]
-    connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", added)
+    new_places = [(place, manifest.stem) for manifest in change.found]
+    connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", new_places)
+
+    # A shard that has left this folder changes its state only if no other folder has it.
     connection.executemany("DELETE FROM places WHERE folder = ? AND stem = ?", [(place, stem) for stem in change.gone])
     states = [
-        (ShardPresence.QUARANTINED if it in change.quarantined else ShardPresence.DELETED, it) for it in change.gone
+        (ShardPresence.QUARANTINED if stem in change.quarantined else ShardPresence.DELETED, stem)
+        for stem in change.gone
     ]
     connection.executemany(
         "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
     )
+
     connection.execute("DELETE FROM refused WHERE folder = ?", (place,))
     rows = [(place, stem, version, reason) for stem, (version, reason) in change.refused.items()]
     connection.executemany("INSERT INTO refused VALUES (?, ?, ?, ?)", rows)
 
 
 def _shard_row(manifest: shard_manifest.ShardManifest) -> ShardIndexRow:
-    """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
+    """Build the index row of a shard. A merged shard gets zero counts, because its parts have their own rows."""
     counts = manifest.counts
     evaluations = manifest.header.evaluations
-    made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
-    return _build_row(manifest, manifest.stem, made, ShardPresence.KEPT)
+    totals = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
+    return _build_row(manifest, manifest.stem, totals, ShardPresence.KEPT)
 
 
 def _merged_source_rows(manifest: shard_manifest.ShardManifest) -> Iterator[ShardIndexRow]:
@@ -264,9 +272,9 @@ def _merged_source_rows(manifest: shard_manifest.ShardManifest) -> Iterator[Shar
 
 
 def _build_row(
-    manifest: shard_manifest.ShardManifest, stem: str, made: tuple[int, int, int], state: ShardPresence
+    manifest: shard_manifest.ShardManifest, stem: str, totals: tuple[int, int, int], state: ShardPresence
 ) -> ShardIndexRow:
-    games, samples, evaluations = made
+    games, samples, evaluations = totals
     created_at = manifest.header.created_at.astimezone(UTC).strftime(shard_manifest.TIME_FORMAT)
     evaluated = evaluations if manifest.searched_by_net else 0
     return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
@@ -274,8 +282,8 @@ def _build_row(
 
 def _query_totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:
     """The totals of one configuration, or of all, by config key."""
-    where, given = ("", ()) if key is None else (" AND config_key = ?", (str(key),))
-    rows = connection.execute(f"{SUMS}{where} GROUP BY config_key", given)
+    where, parameters = ("", ()) if key is None else (" AND config_key = ?", (str(key),))
+    rows = connection.execute(f"{SUMS}{where} GROUP BY config_key", parameters)
     return {
         name: ShardTotals(games, samples, evaluations, datetime.fromisoformat(newest), shards, kept)
         for name, games, samples, evaluations, newest, shards, kept in rows

@@ -46,11 +46,17 @@ class Shard:
         return ShardReplayer(self.manifest.header.config_key, self.columns, swap=self.manifest.header.swap)
 
     def samples(self, first: int = 0, last: int | None = None) -> Samples:
-        """The training samples of the games first .. last - 1 (None: all); ShardError when one does not replay."""
+        """Return the training samples of the games first .. last - 1, by default of all games.
+
+        Raises ShardError if a game does not replay.
+        """
         return self._build_samples(self.replayer(), first, len(self) if last is None else last)
 
     def iter_sample_batches(self, games: int) -> Iterator[Samples]:
-        """Yield the training samples of all games, `games` games at a time; ShardError when one does not replay."""
+        """Yield the training samples of all games, `games` games at a time.
+
+        Raises ShardError if one does not replay.
+        """
         if games < 1:
             raise InvariantError("a batch of samples needs at least one game")
         replayer = self.replayer()
@@ -69,7 +75,7 @@ class Shard:
 def write_shard(folder: Path, games: Sequence[PlayedGame], head: shard_manifest.ShardHeader) -> Path:
     """Write games as a shard and return the path of its `.npz`; after that the shard survives a power cut.
 
-    InvariantError when a game is inconsistent or does not replay, StorageError when the files cannot be written.
+    Raises InvariantError if a game is inconsistent or does not replay, and StorageError if the write fails.
     """
     if not games:
         raise InvariantError("a shard needs at least one game")
@@ -77,11 +83,14 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: shard_manifest.
         raise InvariantError(f"a shard needs a table of 1 to {shard_manifest.PLAYERS_MAX} players")
     for game in games:
         check_record_consistency(game, head.config_key, len(head.players))
+
+    # Replay before writing, so that a faulty shard never reaches other nodes.
     columns = ShardColumns.from_games(games)
     try:
         ShardReplayer(head.config_key, columns, swap=head.swap).check_all_games()
     except StorageError as error:
         raise InvariantError(f"not written: {error}") from error
+
     takeovers = tuple(game.takeover for game in games if game.takeover is not None)
     return write_shard_columns(folder, columns, head, takeovers=takeovers if len(takeovers) == len(games) else None)
 
@@ -93,11 +102,15 @@ def write_shard_columns(
     parts: tuple[shard_manifest.MergedSourceShard, ...] = (),
     takeovers: tuple[int, ...] | None = None,
 ) -> Path:
-    """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
+    """Write columns as a shard without checking them, and return the path of its `.npz`.
+
+    For a merged shard, `parts` lists the shards that it was merged from.
+    """
     content = columns.to_npz()
     blob = BlobRef.from_bytes(content)
     manifest = shard_manifest.ShardManifest(blob, header, RULES_DIGEST, columns.count_totals(), parts, takeovers)
     manifest_json = manifest.to_json()
+
     make_folder(folder)
     path = folder / f"{manifest.stem}{shard_manifest.ARRAYS_SUFFIX}"
     if _is_already_written(path, manifest):
@@ -110,7 +123,7 @@ def write_shard_columns(
 
 
 def _is_already_written(path: Path, manifest: shard_manifest.ShardManifest) -> bool:
-    """True when the folder has the same shard already; games played again from the same seed keep their first date."""
+    """Whether the folder already has this shard. Games played again from the same seed keep their first date."""
     try:
         return read_shard(path).manifest.blob == manifest.blob
     except ShardError:
@@ -118,7 +131,7 @@ def _is_already_written(path: Path, manifest: shard_manifest.ShardManifest) -> b
 
 
 def read_manifest(path: Path | str) -> shard_manifest.ShardManifest:
-    """Read a shard's manifest; `path` is either of its files. ShardError when it is missing or invalid."""
+    """Read a shard's manifest, given either of its files. Raises ShardError if it is missing or invalid."""
     manifest = Path(path).with_suffix(shard_manifest.MANIFEST_SUFFIX)
     try:
         return shard_manifest.ShardManifest.parse(read_bounded(manifest, shard_manifest.MANIFEST_BYTES_MAX))
@@ -128,19 +141,23 @@ def read_manifest(path: Path | str) -> shard_manifest.ShardManifest:
 
 
 def read_shard(path: Path | str) -> Shard:
-    """Read a shard; `path` is either of its files. ShardError, a StorageError, says what is wrong with it."""
+    """Read a shard, given either of its files. Raises ShardError, a StorageError, if it cannot be used."""
     arrays = Path(path).with_suffix(shard_manifest.ARRAYS_SUFFIX)
     manifest = read_manifest(arrays)
     try:
         content = read_bounded(arrays, shard_manifest.SHARD_BYTES_MAX)
     except StorageError as error:
         raise ShardError(ShardFault.MISSING, str(error)) from error
-    found = BlobRef.from_bytes(content)
-    named = manifest.blob
-    if found.size_bytes < named.size_bytes:
-        raise ShardError(ShardFault.TRUNCATED, f"{arrays}: truncated: {found.size_bytes} of {named.size_bytes} bytes")
-    if found != named:
+
+    actual = BlobRef.from_bytes(content)
+    expected = manifest.blob
+    if actual.size_bytes < expected.size_bytes:
+        raise ShardError(
+            ShardFault.TRUNCATED, f"{arrays}: truncated: {actual.size_bytes} of {expected.size_bytes} bytes"
+        )
+    if actual != expected:
         raise ShardError(ShardFault.DAMAGED, f"{arrays}: damaged: its digest does not match its manifest")
+
     try:
         return Shard(manifest, ShardColumns.from_npz(content, manifest))
     except StorageError as error:

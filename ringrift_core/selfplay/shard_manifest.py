@@ -18,7 +18,7 @@ from ringrift_core.players.names import NET_FREE_DIGESTS
 SCHEMA = "ringrift.shard"
 VERSION = 1
 MERGED_VERSION = 2  # of a shard that was merged from others
-PARTS_MAX = 30  # shards in a merged one; nodes list them to each other, 500 shards in 500 kB
+PARTS_MAX = 30  # limit on the parts of a merged shard; nodes list them to each other, 500 shards in 500 kB
 MANIFEST_BYTES_MAX = 1 << 20
 SHARD_BYTES_MAX = 1 << 30
 GAMES_MAX = 1 << 16
@@ -26,6 +26,7 @@ DECISIONS_MAX = 1 << 23
 SAMPLES_MAX = 1 << 20
 EVALUATIONS_MAX = 1 << 50
 PART_LIMITS = {"games": GAMES_MAX, "samples": SAMPLES_MAX, "evaluations": EVALUATIONS_MAX}
+TEXT_LENGTH_MAX = 1000  # characters in a name or another string
 PLAYERS_MAX = 1 << 12  # entries in the table of players
 STEM_DIGITS = 16  # hex digits of the digests that name shards and games
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # file name of a shard, without its ending
@@ -58,9 +59,9 @@ class ShardHeader:
     swap: bool  # the swap option was on
     players: tuple[ShardPlayer, ...]  # table of players; PlayedGame.players has indices into it
     search: Mapping[str, object]  # settings of the search, a JSON object
-    seed: int  # of the run
+    seed: int  # the seed of the selfplay run
     host: str
-    created_at: datetime  # with a time zone
+    created_at: datetime  # must have a time zone
     evaluations: int = 0  # positions that the models evaluated since this process wrote its previous shard
 
 
@@ -76,9 +77,9 @@ class ShardCounts:
 
 @dataclass(frozen=True, slots=True)
 class MergedSourceShard:
-    """A shard whose games a merged one has taken over."""
+    """One of the shards that a merged shard was made from."""
 
-    stem: str  # its name
+    stem: str  # file name without the suffix
     games: int
     samples: int
     evaluations: int
@@ -92,7 +93,7 @@ class ShardManifest:
     header: ShardHeader
     rules_digest: str
     counts: ShardCounts
-    parts: tuple[MergedSourceShard, ...] = ()  # of a merged shard, in the order of their games
+    parts: tuple[MergedSourceShard, ...] = ()  # the sources of a merged shard, in the order of their games
     takeovers: tuple[int, ...] | None = None  # `PlayedGame.takeover` of each game, if recorded
 
     @property
@@ -111,7 +112,7 @@ class ShardManifest:
         return self.takeovers is None and self.searched_by_net
 
     def to_json(self) -> bytes:
-        """Encode as JSON; InvariantError when `parse` would reject it."""
+        """Encode the manifest as JSON. Raises InvariantError if `parse` would reject the result."""
         header = self.header
         if header.created_at.tzinfo is None:
             raise InvariantError("created_at needs a time zone")
@@ -135,6 +136,7 @@ class ShardManifest:
         }
         if self.parts:
             data["parts"] = [asdict(part) for part in self.parts]
+
         try:
             text = json.dumps(data, indent=1, allow_nan=False)
         except (TypeError, ValueError) as error:
@@ -148,7 +150,7 @@ class ShardManifest:
 
     @staticmethod
     def parse(content: bytes) -> "ShardManifest":
-        """Decode the JSON; StorageError names what is wrong with it."""
+        """Decode and validate a manifest. Raises StorageError with what is wrong."""
         try:
             data = json.loads(content, parse_constant=_reject_nan_and_infinity)
         except (ValueError, RecursionError) as error:
@@ -160,9 +162,11 @@ class ShardManifest:
             raise StorageError(
                 f"manifest: unsupported version {version!r}; this program reads versions {VERSION} and {MERGED_VERSION}"
             )
+
         keys = KEYS if version == VERSION else KEYS | {"parts"}
         if set(data) != keys:
             raise StorageError(f"manifest: missing or unknown keys: {', '.join(sorted(set(data) ^ keys))}")
+
         reader = _ManifestReader(data)
         counts = ShardCounts(
             games=reader.read_int(GAMES_MAX, "counts", "games"),
@@ -227,7 +231,7 @@ class _ManifestReader:
         )
 
     def read_net_takeover_points(self, counts: ShardCounts) -> tuple[int, ...] | None:
-        """Where the first player took over each game; call it after `read_players`."""
+        """Read the choice at which the learner took over each game. Call this after `read_players`."""
         takeovers = self.data["players"][0].get("takeovers")
         if takeovers is None:
             return None
@@ -238,12 +242,14 @@ class _ManifestReader:
         return tuple(takeovers)
 
     def read_merged_sources(self, counts: ShardCounts) -> tuple[MergedSourceShard, ...]:
-        """The parts of a merged shard, which together have its `counts`."""
+        """Read the parts of a merged shard, and check that they add up to its `counts`."""
         table = self.data["parts"]
         if not isinstance(table, list) or not 1 < len(table) <= PARTS_MAX:
             raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX} entries")
         parts = tuple(map(_parse_part, table))
-        if (sum(it.games for it in parts), sum(it.samples for it in parts)) != (counts.games, counts.samples):
+        games = sum(part.games for part in parts)
+        samples = sum(part.samples for part in parts)
+        if games != counts.games or samples != counts.samples:
             raise StorageError("manifest: parts: their games and samples do not add up to those of the shard")
         return parts
 
@@ -257,7 +263,7 @@ class _ManifestReader:
 
     def read_text(self, *path: str) -> str:
         value = self.read_value(*path)
-        if not isinstance(value, str) or len(value) > 1000 or not value.isprintable():
+        if not isinstance(value, str) or len(value) > TEXT_LENGTH_MAX or not value.isprintable():
             raise StorageError(f"manifest: {'.'.join(path)}: must be a printable string")
         return value
 
@@ -267,23 +273,23 @@ class _ManifestReader:
             raise StorageError(f"manifest: {'.'.join(path)}: must be 64 hex digits")
         return value
 
-    def read_int(self, most: int, *path: str) -> int:
+    def read_int(self, maximum: int, *path: str) -> int:
         value = self.read_value(*path)
-        if type(value) is not int or not 0 <= value <= most:
-            raise StorageError(f"manifest: {'.'.join(path)}: must be an integer 0..{most}")
+        if type(value) is not int or not 0 <= value <= maximum:
+            raise StorageError(f"manifest: {'.'.join(path)}: must be an integer 0..{maximum}")
         return value
 
 
 def _parse_part(entry: object) -> MergedSourceShard:
-    """One entry of the list of parts. Folders have very many, so it is not read key by key."""
+    """Parse one entry of `parts`. A folder has very many of them, so this avoids the slower _ManifestReader."""
     part = entry if isinstance(entry, dict) else {}
     stem = part.get("stem")
     if not isinstance(stem, str) or not STEM.fullmatch(stem):
         raise StorageError(f"manifest: parts.stem: must be {STEM_DIGITS} hex digits")
-    for key, most in PART_LIMITS.items():
+    for key, maximum in PART_LIMITS.items():
         value = part.get(key)
-        if type(value) is not int or not 0 <= value <= most:
-            raise StorageError(f"manifest: parts.{key}: must be an integer 0..{most}")
+        if type(value) is not int or not 0 <= value <= maximum:
+            raise StorageError(f"manifest: parts.{key}: must be an integer 0..{maximum}")
     return MergedSourceShard(stem, part["games"], part["samples"], part["evaluations"])
 
 

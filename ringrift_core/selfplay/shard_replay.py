@@ -16,7 +16,7 @@ from ringrift_core.selfplay.shard_arrays import IntArray, ShardColumns, counts_t
 
 Int16Array = npt.NDArray[np.int16]
 
-# maximum that one kernel call replays when games are only checked; limits memory
+# When games are only checked, one kernel call replays at most this many. That limits its memory.
 CHUNK_GAMES = 64
 CHUNK_SAMPLES = 4096
 PROBLEMS = {
@@ -51,12 +51,14 @@ class ShardReplayer:
         self._start: StateVector = game.row
 
     def replay(self, first: int, last: int) -> ReplayedStates:
-        """Replay the games first .. last - 1; StorageError names the first one that differs from its record."""
+        """Replay the games first .. last - 1. Raises StorageError for the first one that differs from its record."""
         columns = self.columns
         games = last - first
         choices = slice(self.choice_offsets[first], self.choice_offsets[last])
         samples = slice(self.sample_offsets[first], self.sample_offsets[last])
         id_offsets = self.id_offsets[samples.start : samples.stop + 1] - self.id_offsets[samples.start]
+
+        # Allocate the arrays that the kernel fills.
         words = len(self._start)
         replayed = ReplayedStates(
             states=np.zeros((samples.stop - samples.start, words), np.int16),
@@ -64,20 +66,35 @@ class ShardReplayer:
             finals=np.zeros((games, words), np.int16),
         )
         endings = np.zeros((games, kernels.RANKS + self.seats), np.int64)
-        problems = np.zeros((games, 2), np.int64)
+        problems = np.zeros((games, 2), np.int64)  # for each game: a key of PROBLEMS or 0, and the choice concerned
+
+        scratch = np.zeros(scratch_length(self.board), np.int16)
+        legal_buffer = np.zeros(self.board.actions.size, np.uint16)
         arrays = (
-            *(self.board.flat, self._start, np.zeros(scratch_length(self.board), np.int16)),
-            *(np.zeros(self.board.actions.size, np.uint16), columns.choices[choices]),
-            *(columns.flags[choices].view(np.int8), self.choice_offsets[first : last + 1] - choices.start),
-            *(columns.policy_counts[samples], self.sample_offsets[first:last] - samples.start, id_offsets),
-            *(replayed.finals, replayed.states, replayed.legal, endings, problems),
+            self.board.flat,
+            self._start,
+            scratch,
+            legal_buffer,
+            # the records of these games, with offsets counted from the first of them
+            columns.choices[choices],
+            columns.flags[choices].view(np.int8),
+            self.choice_offsets[first : last + 1] - choices.start,
+            columns.policy_counts[samples],
+            self.sample_offsets[first:last] - samples.start,
+            id_offsets,
+            # outputs
+            replayed.finals,
+            replayed.states,
+            replayed.legal,
+            endings,
+            problems,
         )
         kernels.replay_games(*map(jit.as_kernel_arg, arrays))
         self._check_endings(first, endings, problems)
         return replayed
 
     def check_all_games(self) -> None:
-        """Replay every game, a few at a time; StorageError names the first one that differs from its record."""
+        """Replay every game, a few at a time. Raises StorageError for the first one that differs from its record."""
         games = len(self.columns.counts)
         first = 0
         while first < games:
@@ -87,24 +104,28 @@ class ShardReplayer:
             first = last
 
     def _check_endings(self, first: int, endings: IntArray, problems: IntArray) -> None:
-        stopped = np.flatnonzero(problems[:, 0])
-        if len(stopped):
-            problem, choice = problems[stopped[0]].tolist()
-            raise StorageError(f"game {first + stopped[0]} does not replay at choice {choice}: {PROBLEMS[problem]}")
+        """Raise StorageError if a replay stopped early or ended differently from its record."""
+        failed_games = np.flatnonzero(problems[:, 0])
+        if len(failed_games):
+            problem, choice = problems[failed_games[0]].tolist()
+            raise StorageError(
+                f"game {first + failed_games[0]} does not replay at choice {choice}: {PROBLEMS[problem]}"
+            )
+
         columns = self.columns
         games = slice(first, first + len(endings))
-        for name, recorded, found in (
+        for name, recorded, replayed in (
             ("hash", columns.hashes[games], endings[:, kernels.HASH]),
             ("winner", columns.winners[games], endings[:, kernels.WINNER]),
             ("reason", columns.reasons[games], endings[:, kernels.REASON]),
             ("plies", columns.plies[games], endings[:, kernels.PLIES]),
             ("ranks", columns.ranks[games], endings[:, kernels.RANKS :]),
         ):
-            wrong = np.flatnonzero((recorded != found).reshape(len(found), -1).any(axis=1))
-            if len(wrong):
-                i = int(wrong[0])
+            mismatches = np.flatnonzero((recorded != replayed).reshape(len(replayed), -1).any(axis=1))
+            if len(mismatches):
+                i = int(mismatches[0])
                 stored = recorded[i].tolist()
-                actual = found[i].tolist()
+                actual = replayed[i].tolist()
                 if name == "reason":
                     stored = END_REASONS[stored]
                     actual = END_REASONS[actual]

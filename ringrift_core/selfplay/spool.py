@@ -25,26 +25,28 @@ from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, MANI
 from ringrift_core.selfplay.shard_merge import BYTES_MAX
 from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
 
-PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
-DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
+PACK_S = 60.0  # interval between batches; a machine that vanishes loses the games of about this long
+# A shard is dated at most this long after its games, because audits use the date to find the job that played them.
+DATE_LAG_S = 5 * PACK_S
 LOCK = "lock"
-PACKING = "packing.txt"
-PACKED = "packed.txt"
+PACKING = "packing.txt"  # lists the shards of the batch that is being packed
+PACKED = "packed.txt"  # lists the shards of the last finished batch, which can be deleted
 
 logger = logging.getLogger(__name__)
 
 
 def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, interval_s: float = PACK_S) -> list[Path]:
-    """Move the games in `spool` to shards in `out` and return these; only every `interval_s`, unless `force`.
+    """Move the games in `spool` to shards in `out`, and return the paths of those shards.
 
-    StorageError when a folder cannot be read or written.
+    Unless `force` is set, this does nothing within `interval_s` of the previous batch. Raises StorageError if a folder
+    cannot be read or written.
     """
     if not force and not _is_packing_due(spool, now, interval_s):
         return []
     with lock_spool(spool):
         if not force and not _is_packing_due(spool, now, interval_s):  # another process was faster
             return []
-        packed = _pack_pending_batch(spool, out, now)  # of a process that was killed
+        packed = _pack_pending_batch(spool, out, now)  # a killed process may have left a batch
         if names := [path.stem for path in list_shard_paths(spool)]:
             write_atomic(spool / PACKING, "\n".join(names).encode())
             packed += _pack_pending_batch(spool, out, now)
@@ -55,7 +57,7 @@ def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, inter
 
 @contextmanager
 def lock_spool(spool: Path) -> Iterator[None]:
-    """Keep other processes from packing; raises the OSErrors of the block as StorageError."""
+    """Keep other processes from packing. An OSError in the block is raised as StorageError."""
     make_folder(spool)
     try:
         with (spool / LOCK).open("a") as lock:
@@ -73,20 +75,22 @@ def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:
 
 
 def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
-    """Pack the batch that is stored, if there is one, and delete what has been packed."""
+    """Pack the shards listed in PACKING, if that file exists, and delete the packed shards from the spool."""
     packed = list[Path]()
     if exists(spool / PACKING):
         for group in _group_by_settings(list(_read_pending_manifests(spool))):
-            evaluations = sum(it.header.evaluations for it in group)
+            evaluations = sum(manifest.header.evaluations for manifest in group)
             made_at = min(now, max(manifest.header.created_at.timestamp() for manifest in group) + DATE_LAG_S)
             header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
-            columns = ShardColumns.concatenate([read_shard(spool / it.stem).columns for it in group])
+            columns = ShardColumns.concatenate([read_shard(spool / manifest.stem).columns for manifest in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
             packed.append(write_shard_columns(out, columns, header, (), takeovers or None))
         move_atomic(spool / PACKING, spool / PACKED)
-    for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
-        for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
-            (spool / f"{name}{suffix}").unlink(missing_ok=True)
+
+    if (spool / PACKED).exists():
+        for name in (spool / PACKED).read_text().split():
+            for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
+                (spool / f"{name}{suffix}").unlink(missing_ok=True)
     return packed
 
 
@@ -105,7 +109,7 @@ def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[Shar
     for manifest in manifests:
         header = manifest.header
         search = json.dumps(dict(header.search), sort_keys=True)
-        kind = (tuple(it.sha256 for it in header.players), search, manifest.takeovers is None)
+        kind = (tuple(player.sha256 for player in header.players), search, manifest.takeovers is None)
         if kind in groups and not _fits_one_shard([*groups[kind], manifest]):
             yield groups.pop(kind)
         groups.setdefault(kind, []).append(manifest)
@@ -114,7 +118,7 @@ def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[Shar
 
 def _fits_one_shard(group: Sequence[ShardManifest]) -> bool:
     return (
-        sum(it.counts.samples for it in group) <= MERGED_SAMPLES_MAX
-        and sum(it.counts.games for it in group) <= GAMES_MAX
-        and sum(it.blob.size_bytes for it in group) <= BYTES_MAX
+        sum(manifest.counts.samples for manifest in group) <= MERGED_SAMPLES_MAX
+        and sum(manifest.counts.games for manifest in group) <= GAMES_MAX
+        and sum(manifest.blob.size_bytes for manifest in group) <= BYTES_MAX
     )

@@ -7,13 +7,13 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 
-SUFFIX = ".games"  # after the configuration and the digest of the arrays
+SUFFIX = ".games"  # files are named CONFIG-DIGEST.games
 BYTES_MAX = 1 << 27
-FILES_MAX = 64  # in a folder, enough for all processes that leave a GPU at once; the oldest are deleted
+FILES_MAX = 64  # files kept per folder, enough for all processes that leave a GPU at once
 
 
 def split_manifest_and_arrays(content: bytes) -> tuple[ShardManifest, bytes]:
-    """The manifest and the arrays in a file; StorageError if they do not belong together."""
+    """Split a file into its manifest and its arrays. Raises StorageError if they do not belong together."""
     line, _, arrays = content.partition(b"\n")
     manifest = ShardManifest.parse(line)
     if BlobRef.from_bytes(arrays) != manifest.blob:
@@ -22,7 +22,10 @@ def split_manifest_and_arrays(content: bytes) -> tuple[ShardManifest, bytes]:
 
 
 def store_unfinished_file(folder: Path, content: bytes) -> None:
-    """Store what is, or was, the content of such a file; StorageError if it is invalid or cannot be written."""
+    """Store a file of unfinished games, and delete the oldest files beyond FILES_MAX.
+
+    Raises StorageError if the content is invalid or cannot be written.
+    """
     manifest, _ = split_manifest_and_arrays(content)
     make_folder(folder)
     write_atomic(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
@@ -36,7 +39,7 @@ def list_unfinished(folder: Path, game: str = "*") -> list[Path]:
 
 
 def modified_at(path: Path) -> float:
-    """Unix seconds; 0 for a file that is gone."""
+    """Return a file's modification time in Unix seconds, or 0 if the file is gone."""
     try:
         return path.stat().st_mtime
     except OSError:

@@ -28,34 +28,36 @@ from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardManifest
 from ringrift_core.storage import UnreadableError, read_bounded
 
 FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
-AGE_MAX_S = 3600.0  # then the nets that played them are too old
+AGE_MAX_S = 3600.0  # older games are dropped, because the nets that played them are outdated
 
 logger = logging.getLogger(__name__)
 
 
 def placeholder_ending(players: int) -> GameEnding:
-    """What is recorded as the ending of a game without one."""
+    """Return the dummy ending that is stored for an unfinished game."""
     return GameEnding(hash=0, winner=1, ranks=(1,) * players, reason=END_REASONS[1], plies=0)
 
 
 def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHeader) -> None:
-    """Write games as a file in a folder; StorageError if that fails."""
+    """Write games as a file in a folder. Raises StorageError if that fails."""
     if not games:
         return
     columns = ShardColumns.from_games(games)
     arrays = columns.to_npz(FASTEST)
     manifest = ShardManifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count_totals()).to_json()
-    unfinished_files.store_unfinished_file(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
+    manifest_line = json.dumps(json.loads(manifest)).encode() + b"\n"
+    unfinished_files.store_unfinished_file(folder, manifest_line + arrays)
 
 
 def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
-    """Remove the newest file and return its games; none if no file is valid. `now_s`: unix seconds.
+    """Remove the newest valid file and return its games, or an empty list if there is no such file.
 
-    `players`: digests of the job that continues, its learner first. Games against others are left out.
+    `players` has the digests of the continuing job's players, the learner first. Games against other opponents are left
+    out. `now_s` is in Unix seconds.
     """
     for path in unfinished_files.list_unfinished(folder, str(key)):
         try:
-            is_late = now_s - unfinished_files.modified_at(path) > AGE_MAX_S
+            is_expired = now_s - unfinished_files.modified_at(path) > AGE_MAX_S
             content = read_bounded(path, unfinished_files.BYTES_MAX)
             path.unlink()
             manifest, arrays = unfinished_files.split_manifest_and_arrays(content)
@@ -66,33 +68,36 @@ def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s
         except (OSError, StorageError):  # taken by another job, damaged, or too large
             path.unlink(missing_ok=True)
             continue
-        if not is_late and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
-            before = [player.sha256 for player in manifest.header.players]
-            return _remap_opponents(_columns_to_games(columns, key.players), before, players)
+        if not is_expired and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
+            old_digests = [player.sha256 for player in manifest.header.players]
+            return _remap_opponents(_columns_to_games(columns, key.players), old_digests, players)
     return []
 
 
 def replay_unfinished(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
-    """The positions that games from the first position of `start` have reached; RulesError if one is impossible."""
+    """Replay games from the first position of `start`, and return the positions that they have reached.
+
+    Raises RulesError if a game does not replay.
+    """
     batch = start.copy([0] * len(games))
     lengths = np.array([len(game.choices) for game in games], np.int64)
     targets = [iter(game.targets) for game in games]
-    for at in range(int(lengths.max(initial=0))):
-        rows = np.flatnonzero(lengths > at).tolist()
+    for choice in range(int(lengths.max(initial=0))):
+        rows = np.flatnonzero(lengths > choice).tolist()
         batch.advance(rows)
         legal = batch.legal(rows)
         for i, row in enumerate(rows):
-            if games[row].flags[at] & FULL and len(next(targets[row])) != len(legal[i]):
+            if games[row].flags[choice] & FULL and len(next(targets[row])) != len(legal[i]):
                 raise InvalidArgumentError(
-                    f"cannot resume game {row}: the policy target of choice {at} does not match the number of "
+                    f"cannot resume game {row}: the policy target of choice {choice} does not match the number of "
                     "legal decisions"
                 )
-        batch.apply([int(games[row].choices[at]) for row in rows], rows)
+        batch.apply([int(games[row].choices[choice]) for row in rows], rows)
     return batch
 
 
 def _columns_to_games(columns: ShardColumns, players: int) -> list[PlayedGame]:
-    """The games of columns, without their endings."""
+    """Unpack columns into games with placeholder endings."""
     choices = counts_to_offsets(columns.counts)
     samples = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
     entries = counts_to_offsets(columns.policy_counts)
@@ -113,10 +118,14 @@ def _columns_to_games(columns: ShardColumns, players: int) -> list[PlayedGame]:
     ]
 
 
-def _remap_opponents(games: Sequence[PlayedGame], before: Sequence[str], now: Sequence[str]) -> list[PlayedGame]:
-    """The games whose opponents are still playing, with their new numbers; any learner can replace another."""
-    numbers = {0: 0}
-    numbers |= {old: now.index(digest, 1) for old, digest in enumerate(before) if old and digest in now[1:]}
+def _remap_opponents(
+    games: Sequence[PlayedGame], old_digests: Sequence[str], new_digests: Sequence[str]
+) -> list[PlayedGame]:
+    """Renumber the players of games for a new table, dropping the games whose opponent is not in it."""
+    numbers = {0: 0}  # any learner can replace another
+    for old_index, digest in enumerate(old_digests[1:], start=1):
+        if digest in new_digests[1:]:
+            numbers[old_index] = new_digests.index(digest, 1)
     return [
         replace(game, players=tuple(numbers[player] for player in game.players))
         for game in games

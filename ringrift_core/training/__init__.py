@@ -1,5 +1,12 @@
 """Trains candidate nets on shards of selfplay games. A run reads one fixed window and can be resumed exactly.
 
-Open first: trainer.py. replay_window/ selects and validates the shards, loading/ turns their samples into batches of
-tensors, and run_files/ has the files of a run.
+1. replay_window/ selects and validates the recent shards that a run trains on.
+
+2. loading/ replays them in blocks, draws samples, and turns those into batches of tensors.
+
+3. trainer.py makes one optimiser step per batch, on the losses in losses.py.
+
+run_files/ has the files of a run. The loop around these steps is in ringrift_core/jobs/training.py.
+
+Open first: trainer.py.
 """

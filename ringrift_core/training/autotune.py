@@ -32,19 +32,19 @@ from ringrift_core.training.loading.batch_stream import SampleStream, TrainingSa
 from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingTargets
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
-TIMED_SAMPLES_MIN = 16  # of a timed step
+TIMED_SAMPLES_MIN = 16  # a timed step has at least this many samples
 TRY_S = 2.0  # length of a try with another number of threads, and of the first pause before a try
 TRY_STEPS = 3  # least number of steps in a try, and between two tries
 TRY_GAIN = 1.1  # another number of threads is kept if it is faster by this factor
-PAUSE_MAX_S = 64.0  # between two tries
+PAUSE_MAX_S = 64.0  # the longest pause between two tries
 STEP_S = 0.2  # a timed step has as many samples as take this long in fp32 on one thread, at most a batch
 SETTINGS = TrainerSettings(steps=1 << 30)
 
-BatchSource = Callable[[int], tuple[NetInputs, TrainingTargets]]  # gives that many samples, at most a batch
+BatchSource = Callable[[int], tuple[NetInputs, TrainingTargets]]  # returns the given number of samples, at most a batch
 
 
 def make_benchmark_source(stream: SampleStream, builder: BatchTensorBuilder) -> BatchSource:
-    """A function that returns the first samples of a stream; it replays them at its first call and keeps them."""
+    """Make a function that returns the first samples of a stream. They are replayed once, at its first call."""
 
     @cache
     def first_batch() -> TrainingSamples:
@@ -57,8 +57,8 @@ def make_benchmark_source(stream: SampleStream, builder: BatchTensorBuilder) -> 
 class TuningOptions:
     """The precisions and numbers of threads to choose from."""
 
-    precision: str  # the only one allowed, or "auto" for all
-    threads: int  # at most
+    precision: str  # the only precision allowed, or "auto" for any
+    threads: int  # the most threads allowed
 
     @property
     def precisions(self) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ class TrainingStepBenchmark:
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
         on_gpu = self.device.type != CPU
-        first = self.sample(rows if on_gpu else 1)
+        warm_up_batch = self.sample(rows if on_gpu else 1)
         sample = self.sample(rows)
 
         def step(inputs: NetInputs, targets: TrainingTargets) -> None:
@@ -93,7 +93,7 @@ class TrainingStepBenchmark:
             if on_gpu:
                 cuda_devices.synchronize(self.device)
 
-        step(*first)  # loading kernels takes seconds, in which others can still use the device
+        step(*warm_up_batch)  # loading kernels takes seconds, in which others can still use the device
         with self.quiet():
             speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
         return TunedSettings(precision, self.batch, speed, threads)
@@ -109,7 +109,8 @@ class ThreadTuner:
 
     def __init__(self, count: int, most: int) -> None:
         """Begin with `count` threads and try up to `most`; 1 means that no other number is tried."""
-        self._count = self._current = count
+        self._count = count  # the best number so far
+        self._current = count  # differs from `_count` during a try
         self._threads_max = most
         self._more = True  # the next try is with more threads
         self._pause_s = TRY_S
@@ -127,24 +128,27 @@ class ThreadTuner:
             self._since = now
             self._steps = 0
             return
+
         self._steps += 1
-        took_s = now - self._since
-        tries = self._current != self._count
-        if took_s < (TRY_S if tries else self._pause_s) or self._steps < TRY_STEPS:
+        elapsed_s = now - self._since
+        is_trying = self._current != self._count
+        if elapsed_s < (TRY_S if is_trying else self._pause_s) or self._steps < TRY_STEPS:
             return
-        speed = self._steps / took_s
-        if tries:
+
+        speed = self._steps / elapsed_s
+        if is_trying:
             self._keep_if_faster(speed)
         else:
             self._speed = speed
             self._set_threads(self._next_count_to_try())
 
     def _keep_if_faster(self, speed: float) -> None:
-        gained = speed > TRY_GAIN * self._speed
-        if gained:
+        is_faster = speed > TRY_GAIN * self._speed
+        if is_faster:
             self._count = self._current
-        self._more = self._more == gained  # after a gain the next try goes in the same direction, else in the other one
-        self._pause_s = TRY_S if gained else backoff_s(self._pause_s, 1, PAUSE_MAX_S)
+        if not is_faster:
+            self._more = not self._more
+        self._pause_s = TRY_S if is_faster else backoff_s(self._pause_s, 1, PAUSE_MAX_S)
         self._set_threads(self._count)
 
     def _next_count_to_try(self) -> int:
@@ -160,7 +164,7 @@ class ThreadTuner:
 
 
 def tune_training_settings(steps: TrainingStepBenchmark, allowed: TuningOptions, path: Path) -> TunedSettings:
-    """The fastest precision and number of threads for a run; the file at `path` keeps the result for a resumed run."""
+    """Return the fastest precision and number of threads. The file at `path` keeps them for a resumed run."""
     if allowed.precision != "auto" and allowed.threads == 1:
         return TunedSettings(allowed.precision, steps.batch, 0.0)
     precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
@@ -174,15 +178,17 @@ def tune_training_settings(steps: TrainingStepBenchmark, allowed: TuningOptions,
 
 def benchmark_training(steps: TrainingStepBenchmark, allowed: TuningOptions) -> TunedSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
-    few = steps.time_steps(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
-    size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * few.positions_per_s)))
+    probe = steps.time_steps(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
+    size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * probe.positions_per_s)))
+
     timings = {precision: steps.time_steps(precision, 1, size) for precision in allowed.precisions}
     best = max(timings.values(), key=lambda timing: timing.positions_per_s)
     if allowed.allows_fp16(steps.device):
         best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.time_steps, "fp16", 1, size)) or best
+
     while best.threads < allowed.threads:
-        more = steps.time_steps(best.precision, min(2 * best.threads, allowed.threads), size)
-        if more.positions_per_s <= SPEEDUP_MIN * best.positions_per_s:
+        trial = steps.time_steps(best.precision, min(2 * best.threads, allowed.threads), size)
+        if trial.positions_per_s <= SPEEDUP_MIN * best.positions_per_s:
             break
-        best = more
+        best = trial
     return best

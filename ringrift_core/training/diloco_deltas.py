@@ -22,17 +22,19 @@ from ringrift_core.storage import read_bounded, write_atomic
 from ringrift_core.training.diloco_files import HEADER_BYTES_MAX, RoundHeader, read_round_header
 
 STORED_DTYPE = np.dtype("<i2")  # the bits of a bfloat16; helpers return deltas, so the run's weights are never rounded
-LENGTH_MIN, LENGTH_MAX = 0.01, 4.0  # of a helper's delta, as multiples of the run's own
+# The norm of a helper's delta must lie between these multiples of the norm of the run's own delta.
+LENGTH_MIN = 0.01
+LENGTH_MAX = 4.0
 OPPOSITION_MAX = 0.3  # limit of the cumulative sum (CUSUM) of negative cosines
 NOISE_SIGMAS = 3.0  # the cosine with white noise has a standard deviation of 1 / sqrt(weights)
-NOISE_ROUNDS = 4  # in a row
+NOISE_ROUNDS = 4  # a helper is rejected after this many uncorrelated deltas in a row
 
 
 @dataclass(frozen=True, slots=True)
 class WeightDelta:
     """What one machine has learned in a round."""
 
-    weights: Tensor  # [weights] at its end minus those at its start
+    weights: Tensor  # [weights] the weights at the end of the round minus those at its start
     steps: int
 
 
@@ -44,12 +46,17 @@ class DeltaMerger:
         self._momentum = torch.zeros(())
 
     def merge(self, deltas: Sequence[WeightDelta]) -> Tensor:
-        """What to add to the weights from which a round began; a single delta is returned as it is."""
-        steps = sum(it.steps for it in deltas)
+        """Return the update to add to the round's starting weights. A single delta is returned unchanged."""
+        # Average the deltas, weighted by their steps.
+        steps = sum(delta.steps for delta in deltas)
         mean = torch.zeros(len(deltas[0].weights))
         for delta in deltas:
             mean.add_(delta.weights, alpha=delta.steps / steps)
-        self.lr_scale = steps / hypot(*(it.steps for it in deltas))
+
+        # This is the square root of the effective number of machines, sum(steps)^2 / sum(steps^2).
+        self.lr_scale = steps / hypot(*(delta.steps for delta in deltas))
+
+        # Nesterov momentum lengthens a steady update by 1 / (1 - decay), which is the same factor.
         decay = 1 - 1 / self.lr_scale
         self._momentum = decay * self._momentum + mean
         return mean + decay * self._momentum
@@ -63,7 +70,7 @@ class DeltaValidator:
         self._uncorrelated_rounds = 0
 
     def validate(self, delta: WeightDelta, own: WeightDelta) -> None:
-        """StorageError if a delta is not plausible as the result of training."""
+        """Raise StorageError if a helper's delta is implausible, compared with this machine's `own` delta."""
         weights = delta.weights.float()
         step_ratio = delta.steps / own.steps
         length = float(weights.norm())
@@ -73,11 +80,13 @@ class DeltaValidator:
             raise StorageError("the change is far larger than the one made on this machine")
         if length <= LENGTH_MIN * min(1.0, step_ratio) * own_length:
             raise StorageError("the change is far smaller than the one made on this machine")
+
         cosine = float(weights @ own.weights) / (length * own_length)
         # A long delta undoes more at the same angle.
         self._opposition = max(0.0, self._opposition - cosine * max(1.0, length / expected_max))
         if self._opposition > OPPOSITION_MAX:
             raise StorageError("the change reverses the one made on this machine")
+
         is_uncorrelated = abs(cosine) * sqrt(len(weights)) < NOISE_SIGMAS
         self._uncorrelated_rounds = self._uncorrelated_rounds + 1 if is_uncorrelated else 0
         if self._uncorrelated_rounds >= NOISE_ROUNDS:
@@ -91,7 +100,7 @@ def write_weights(path: Path, header: RoundHeader, weights: Tensor) -> None:
 
 
 def read_weights(path: Path, count: int) -> tuple[RoundHeader, Tensor]:
-    """Read a file from another machine; StorageError unless it has `count` finite weights."""
+    """Read a file from another machine. Raises StorageError unless it has `count` finite weights."""
     header = read_round_header(path)
     size_bytes = count * STORED_DTYPE.itemsize
     content = read_bounded(path, HEADER_BYTES_MAX + size_bytes).partition(b"\n")[2]

@@ -10,9 +10,9 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 
-DILOCO_ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
-START_FILE = "start.weights"  # from which all machines begin a round
-DELTA_FILE = "change.weights"  # that a helper has made to them
+DILOCO_ROUNDS = 16  # rounds per run; each costs two transfers of the weights for each helper
+START_FILE = "start.weights"  # the weights from which all machines begin a round
+DELTA_FILE = "change.weights"  # a helper's change to those weights
 CLOSED_FILE = "closed.json"  # ends a round, and requests the next one
 HEADER_BYTES_MAX = 1024
 CLOSED_BYTES_MAX = 1 << 16
@@ -24,9 +24,9 @@ class RoundHeader(BaseModel):
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False)
 
     form: Literal["ringrift.round/1"] = "ringrift.round/1"
-    step: Annotated[int, Field(ge=0)]  # of the run, when the round began
-    steps: Annotated[int, Field(ge=1)]  # that a helper should make, or has made
-    seconds: Annotated[float, Field(ge=0)]  # after which a slow helper stops with fewer steps
+    step: Annotated[int, Field(ge=0)]  # the run's step at the start of the round
+    steps: Annotated[int, Field(ge=1)]  # the steps that a helper should make, or has made
+    seconds: Annotated[float, Field(ge=0)]  # time limit, at which a slow helper stops with fewer steps
     learning_rate: Annotated[float, Field(ge=0)]
 
 
@@ -34,12 +34,12 @@ class RoundDeliveries(BaseModel):
     """What the helpers have delivered."""
 
     form: Literal["ringrift.closed-round/1"] = "ringrift.closed-round/1"
-    changes: dict[str, Path]  # by helper
-    helpers: Annotated[int, Field(ge=0)]  # in the next round
+    changes: dict[str, Path]  # the delta file of each helper
+    helpers: Annotated[int, Field(ge=0)]  # number of helpers in the next round
 
 
 def read_round_header(path: Path) -> RoundHeader:
-    """Read the first line of a file of weights; StorageError when it is another file."""
+    """Read the first line of a file of weights. Raises StorageError if it is unreadable or invalid."""
     try:
         with path.open("rb") as file:
             return RoundHeader.model_validate_json(file.readline(HEADER_BYTES_MAX))

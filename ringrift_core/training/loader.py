@@ -25,32 +25,33 @@ from ringrift_core.training.loading.batch_stream import SampleStream, StreamCurs
 from ringrift_core.training.loading.shared_batches import SharedBatchBuffer
 from ringrift_core.training.replay_window.window_builder import ReplayWindow, ShardReader
 
-PREFETCH_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help
-PREFETCH_MIN = 2  # batches
-NUMBER_BYTES = 8  # of a message: a slot, a step, or one of the next two
-END, EMPTY_BLOCK = -1, -2  # a block has no more batches; it never had one
+PREFETCH_BYTES = 32 << 20  # memory for waiting batches; replaying takes most of the time, so more would hardly help
+PREFETCH_MIN = 2  # at least this many batches may wait
+NUMBER_BYTES = 8  # size of a message, which is a slot, a step, END or EMPTY_BLOCK
+END = -1  # the block has no more batches
+EMPTY_BLOCK = -2  # the block had no batch at all
 READ_BYTES = 4096
 
 
 class LoaderSpec(BaseModel):
-    """The batches of a run from a cursor on, of which each of `loaders` processes prepares every n-th block."""
+    """Tells a loader process which batches to prepare. The loaders take the blocks from `cursor` on in turn."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    folders: tuple[Path, ...]  # of shards
+    folders: tuple[Path, ...]  # where the shards are
     window: ReplayWindow
     batch: int
     seed: int
     root_share: float
     net_version: int
     cursor: StreamCursor
-    rank: int  # the process that trains takes every `ranks`-th sample of a batch, from this one on
+    rank: int  # the training process takes samples[rank::ranks] of each batch
     ranks: int
-    loader: int
+    loader: int  # this loader's index, from 0
     loaders: int
 
     def open_stream(self) -> SampleStream:
-        """The stream from the cursor on."""
+        """Open the sample stream at the cursor."""
         return SampleStream(ShardReader(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)
 
 
@@ -62,36 +63,43 @@ class BatchLoader:
     """Prepares every n-th block of a stream."""
 
     def __init__(self, spec: LoaderSpec, file: SharedBatchBuffer, ring: tuple[int, int], reports: int) -> None:
-        """`ring`: where steps come from and go to; `reports`: where messages go to."""
+        """Open the stream.
+
+        `ring` has the pipes from the previous loader and to the next one. `reports` is the pipe to the trainer.
+        """
         self._spec = spec
         self._file = file
         self._ring = ring
         self._reports = reports
         self._stream = spec.open_stream()
         self._encoder = AugmentedBatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
-        self._sent = self._taken = 0  # batches
+        self._sent = 0  # batches written
+        self._taken = 0  # batches that the trainer has acknowledged
         self._slots = PREFETCH_MIN
 
     def run(self) -> None:
         """Prepare blocks until the training ends."""
-        at = self._spec.cursor
+        cursor = self._spec.cursor
         number = 0
         while True:
             if number % self._spec.loaders == self._spec.loader:
-                self._prepare_block(at)
-            at = self._stream.next_block_cursor(at)
-            number = number + 1
+                self._prepare_block(cursor)
+            cursor = self._stream.next_block_cursor(cursor)
+            number += 1
 
-    def _prepare_block(self, at: StreamCursor) -> None:
+    def _prepare_block(self, cursor: StreamCursor) -> None:
         spec = self._spec
-        block = self._stream.load_block(at)
-        first = receive_int(self._ring[0])
+        block = self._stream.load_block(cursor)
+
+        # Pass the step number on before encoding, so that the next loader need not wait for this block.
+        first_step = receive_int(self._ring[0])
         with suppress(BrokenPipeError):  # a dead loader is noticed by the training, after it has used up this block
-            send_int(self._ring[1], first + max(0, len(block) - at.batch))
-        mine = slice(spec.rank, None, spec.ranks)
-        for number in range(at.batch, len(block)):
-            symmetries = self._encoder.draw_step_symmetries(spec.batch, spec.seed, first + number - at.batch)
-            arrays = self._encoder.encode(block.get_batch(number, mine), symmetries[mine])
+            send_int(self._ring[1], first_step + max(0, len(block) - cursor.batch))
+
+        rank_slice = slice(spec.rank, None, spec.ranks)
+        for number in range(cursor.batch, len(block)):
+            symmetries = self._encoder.draw_step_symmetries(spec.batch, spec.seed, first_step + number - cursor.batch)
+            arrays = self._encoder.encode(block.get_batch(number, rank_slice), symmetries[rank_slice])
             slot = self._wait_for_free_slot()
             size = self._file.write(slot, {**arrays, "starts": sample_offsets(arrays)})
             if self._sent == 0:
@@ -101,22 +109,22 @@ class BatchLoader:
         send_int(self._reports, END if len(block) else EMPTY_BLOCK)
 
     def _wait_for_free_slot(self) -> int:
-        """The next slot, once the batch in it was taken."""
+        """Wait until the trainer has taken the batch in the next slot, and return that slot."""
         while self._sent - self._taken >= self._slots:
-            taken = os.read(sys.stdin.fileno(), READ_BYTES)
-            if not taken:
+            acks = os.read(sys.stdin.fileno(), READ_BYTES)
+            if not acks:
                 raise PipeClosedError
-            self._taken += len(taken)
+            self._taken += len(acks)
         return self._sent % self._slots
 
 
 def send_int(pipe: int, number: int) -> None:
-    """Write a number to a pipe; BrokenPipeError when nobody can read it."""
+    """Write a number to a pipe. Raises BrokenPipeError if nobody can read it."""
     os.write(pipe, number.to_bytes(NUMBER_BYTES, "little", signed=True))
 
 
 def receive_int(pipe: int) -> int:
-    """Read a number from a pipe; PipeClosedError when no writer is left."""
+    """Read a number from a pipe. Raises PipeClosedError if no writer is left."""
     content = os.read(pipe, NUMBER_BYTES)
     if not content:
         raise PipeClosedError
@@ -124,12 +132,13 @@ def receive_int(pipe: int) -> int:
 
 
 def main() -> int:
-    """Prepare batches; returns the exit code: 2 with a line on standard error when a shard cannot be used."""
+    """Prepare batches and return the exit code. If a shard cannot be used, print the error and return 2."""
     exit_with_parent(sys.exit)
     numba.set_num_threads(1)
     file, *ring = map(int, sys.argv[1:])
     reports = os.dup(1)
     os.dup2(2, 1)  # what a library prints must not look like a message
+
     spec = LoaderSpec.model_validate_json(os.pread(file, os.fstat(file).st_size, 0))
     os.ftruncate(file, 0)
     try:

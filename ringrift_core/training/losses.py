@@ -26,12 +26,13 @@ class Losses:
 def compute_losses(
     outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets, *, ownership_weight: float, score_weight: float
 ) -> Losses:
-    """The losses of a batch; `outputs` must include those of the auxiliary heads."""
+    """Compute the losses of a batch. `outputs` must include the auxiliary heads."""
     assert outputs.ownership is not None and outputs.score is not None  # noqa: PT018
     policy = policy_loss(outputs.logits, inputs.counts, targets.policy)
     value = -(targets.value * torch.log_softmax(outputs.win, 1)).sum(1).mean()
     ownership = F.cross_entropy(outputs.ownership, targets.ownership)
     score = F.smooth_l1_loss(outputs.score, targets.score)
+
     total = policy + value + ownership_weight * ownership + score_weight * score
     if outputs.finish is not None:
         total = total + FINISH_WEIGHT * F.binary_cross_entropy_with_logits(outputs.finish, targets.finish)
@@ -39,10 +40,16 @@ def compute_losses(
 
 
 def policy_loss(logits: Tensor, counts: Tensor, target: Tensor) -> Tensor:
-    """Mean cross-entropy of ragged rows: logits and targets [legal], row i being the next counts[i] entries."""
-    rows = torch.repeat_interleave(counts, output_size=len(logits))
-    highest = torch.full((len(counts),), -torch.inf, device=logits.device)
-    highest = highest.scatter_reduce(0, rows, logits.detach(), "amax")
-    shifted = logits - highest[rows]
-    log_sums = torch.zeros_like(highest).index_add(0, rows, shifted.exp()).log()
-    return -(target * (shifted - log_sums[rows])).sum() / len(counts)
+    """Return the mean cross-entropy between the policy targets and the softmax over each position's legal ids.
+
+    `logits` and `target` hold all positions end to end. Position i has the next `counts[i]` entries.
+    """
+    rows = torch.repeat_interleave(counts, output_size=len(logits))  # the position of each entry
+
+    # Take the log-softmax within each position, subtracting its maximum so that exp() cannot overflow.
+    row_maxima = torch.full((len(counts),), -torch.inf, device=logits.device)
+    row_maxima = row_maxima.scatter_reduce(0, rows, logits.detach(), "amax")
+    shifted = logits - row_maxima[rows]
+    log_sums = torch.zeros_like(row_maxima).index_add(0, rows, shifted.exp()).log()
+    log_policy = shifted - log_sums[rows]
+    return -(target * log_policy).sum() / len(counts)

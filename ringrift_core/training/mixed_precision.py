@@ -16,7 +16,7 @@ from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.training.muon_optimiser import Muon
 
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16
-SCALE_MAX = 2.0**64  # of a saved state
+SCALE_MAX = 2.0**64  # the largest scale accepted from a saved state
 
 logger = logging.getLogger(__name__)
 
@@ -35,21 +35,24 @@ class MixedPrecision:
 
     def backward(self, loss: Tensor) -> None:
         """Add the gradients of a loss."""
-        (loss if self._scaler is None else self._scaler.scale(loss)).backward()  # type: ignore[no-untyped-call]
+        scaled_loss = loss if self._scaler is None else self._scaler.scale(loss)
+        scaled_loss.backward()  # type: ignore[no-untyped-call]
 
     def step_unless_overflow(self, optimiser: Muon, parameters: Iterable[Tensor], norm_max: float) -> bool:
-        """Clip the gradients and update the weights; False if the gradients overflowed and must be computed again."""
+        """Clip the gradients and update the weights. Return False if they overflowed and must be computed again."""
         if self._scaler is None:
             nn.utils.clip_grad_norm_(parameters, norm_max)
             optimiser.step()
             return True
-        scaled = cast("torch.optim.Optimizer", optimiser)  # the scaler uses only `param_groups` and `step`
-        self._scaler.unscale_(scaled)
+
+        torch_optimiser = cast("torch.optim.Optimizer", optimiser)  # the scaler uses only `param_groups` and `step`
+        self._scaler.unscale_(torch_optimiser)
         nn.utils.clip_grad_norm_(parameters, norm_max)
         scale = self._scaler.get_scale()
-        self._scaler.step(scaled)
+        self._scaler.step(torch_optimiser)
         self._scaler.update()
         next_scale = self._scaler.get_scale()  # lower only after a skipped step
+
         if next_scale < SCALE_MIN:
             extra = ComputeFallback.PRECISION.log_extra
             logger.warning("this net overflows in fp16: training continues in fp32", extra=extra)
@@ -58,11 +61,14 @@ class MixedPrecision:
         return next_scale >= scale
 
     def scaler_state(self) -> dict[str, Any]:
-        """The entries for a trainer's state; none without loss scaling."""
+        """Return the loss scale as entries for a trainer's state. The result is empty without loss scaling."""
         return {} if self._scaler is None else {"scaler": self._scaler.state_dict()}
 
     def load_scaler_state(self, state: Mapping[str, Any]) -> None:
-        """Load the loss scale of a trainer's state, if both use fp16; ValueError in any precision if it is invalid."""
+        """Restore the loss scale from a trainer's state, if both that state and this run use fp16.
+
+        An invalid scale raises ValueError, whatever the precision of this run.
+        """
         match state.get("scaler"):
             case None:
                 pass

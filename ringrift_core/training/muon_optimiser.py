@@ -17,7 +17,7 @@ MOMENTUM = 0.95
 NEWTON_SCHULZ = (3.4445, -4.7750, 2.0315)  # factors of x, x^3 and x^5, which take singular values to 0.7 .. 1.2
 ITERATIONS = 5
 NORM_MIN = 1e-12
-UPDATE_RMS = 0.2  # about that of AdamW, so that one learning rate serves both (Liu et al. 2025)
+UPDATE_RMS = 0.2  # root mean square of an update; close to AdamW's, so one learning rate serves both (Liu et al. 2025)
 STACK_MAX = 16  # matrices that are orthogonalised at once; bounds the extra memory
 ADAMW = {
     "betas": (0.9, 0.999), "eps": 1e-8, "amsgrad": False, "maximize": False, "foreach": None, "capturable": False,
@@ -53,35 +53,38 @@ class Muon:
             if not group.get("muon"):
                 self._update_adamw(weights, group)
                 continue
+
             by_shape = defaultdict(list)
             for weight in weights:
                 by_shape[weight.shape].append(weight)
-            for alike in by_shape.values():
-                for first in range(0, len(alike), STACK_MAX):
-                    self._update_muon(alike[first : first + STACK_MAX], group["lr"], group["weight_decay"])
+            for same_shape in by_shape.values():
+                for first in range(0, len(same_shape), STACK_MAX):
+                    self._update_muon(same_shape[first : first + STACK_MAX], group["lr"], group["weight_decay"])
 
     def state_dict(self) -> dict[str, Any]:
-        """The moments and the groups, with numbers in place of the weights."""
+        """Return the moments and the parameter groups, with each weight replaced by its index."""
         numbers = {weight: number for number, weight in enumerate(self._weights)}
         groups = [{**group, "params": [numbers[weight] for weight in group["params"]]} for group in self.param_groups]
         return {"state": {numbers[weight]: moments for weight, moments in self.state.items()}, "param_groups": groups}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        """Continue from a `state_dict()`; LookupError or ValueError if it belongs to other groups."""
+        """Restore a `state_dict()`. Raises LookupError or ValueError if it has different parameter groups."""
         groups = saved["param_groups"]
         if [len(group["params"]) for group in groups] != [len(group["params"]) for group in self.param_groups]:
             raise ValueError("its optimiser has different parameter groups")
+
         weights = dict(zip((number for group in groups for number in group["params"]), self._weights, strict=True))
         self.state = {}
         for number, moments in saved["state"].items():
             weight = weights[number]
             self.state[weight] = {name: moment.to(weight) for name, moment in moments.items() if name != "step"}
             self.state[weight]["step"] = torch.tensor(float(moments["step"]))  # on the CPU: reading it waits for no GPU
-        for own, group in zip(self.param_groups, groups, strict=True):
-            own.update(group, params=own["params"])
+
+        for own_group, group in zip(self.param_groups, groups, strict=True):
+            own_group.update(group, params=own_group["params"])
 
     def _get_or_init_moments(self, weights: list[Any], *names: str) -> list[list[Tensor]]:
-        """The steps of some weights and each named moment of them; all start at zero."""
+        """Return a list of the weights' step counters, then a list for each named moment. New ones start at zero."""
         for weight in weights:
             if weight not in self.state:  # AdamW loads only states that have a step
                 self.state[weight] = {"step": torch.zeros(()), **{name: torch.zeros_like(weight) for name in names}}
@@ -98,21 +101,31 @@ class Muon:
         """Update weights of one shape; a convolution counts as a matrix [output, input and tap]."""
         _, momenta = self._get_or_init_moments(weights, "exp_avg")
         gradients = [weight.grad for weight in weights]
+
+        # Update the momentum, then look one step ahead with it (Nesterov).
         torch._foreach_lerp_(momenta, gradients, 1 - MOMENTUM)
         nesterov = torch.stack(gradients).lerp_(torch.stack(momenta), MOMENTUM)
         updates = orthogonalise(nesterov.flatten(2))
+
+        # The entries of an orthogonal matrix have an RMS of 1 / sqrt(longer side). Rescale them to UPDATE_RMS.
         scale = UPDATE_RMS * max(updates.shape[1:]) ** 0.5
-        torch._foreach_mul_(weights, 1 - rate * decay)
+        torch._foreach_mul_(weights, 1 - rate * decay)  # decoupled weight decay
         torch._foreach_add_(weights, updates.reshape(nesterov.shape).unbind(), alpha=-rate * scale)
 
 
 def orthogonalise(matrices: Tensor) -> Tensor:
-    """Matrices [k, rows, columns] with their singular values near 1; rows and columns of zeros stay zero."""
-    if matrices.shape[1] > matrices.shape[2]:
+    """Move the singular values of matrices [k, rows, columns] close to 1, by Newton-Schulz iteration.
+
+    Rows and columns of zeros stay zero.
+    """
+    if matrices.shape[1] > matrices.shape[2]:  # transposing gives a smaller Gram matrix
         return orthogonalise(matrices.mT).mT
     linear, cubic, quintic = NEWTON_SCHULZ
+    # Dividing by the Frobenius norm puts all singular values in 0 .. 1.
     x: Tensor = matrices / torch.linalg.matrix_norm(matrices, keepdim=True).clamp(min=NORM_MIN)
     for _ in range(ITERATIONS):
         gram = x @ x.mT
-        x = torch.baddbmm(x, torch.baddbmm(gram, gram, gram, beta=cubic, alpha=quintic), x, beta=linear)
+        # The next x is linear * x + (cubic * gram + quintic * gram^2) @ x
+        polynomial = torch.baddbmm(gram, gram, gram, beta=cubic, alpha=quintic)
+        x = torch.baddbmm(x, polynomial, x, beta=linear)
     return x

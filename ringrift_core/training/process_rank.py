@@ -13,16 +13,16 @@ class Rank:
 
     @property
     def local_rank(self) -> "Rank":
-        """Its rank among the processes that share its cores and files."""
+        """The rank among the processes that share this one's cores and files."""
         return self.local or self
 
     def loss_weight(self, batch: int) -> float:
-        """The factor that makes the mean over ranks equal the mean over a batch which they divide unevenly."""
+        """Return this rank's loss factor, so that the mean over ranks is the batch mean even for an uneven split."""
         return len(range(batch)[self.batch_slice]) * self.world_size / batch
 
     @property
     def is_main(self) -> bool:
-        """True for the one that writes files and reports."""
+        """Whether this is the rank that writes files and reports progress."""
         return self.number == 0
 
     @property

@@ -6,13 +6,14 @@ The draws of a net's ancestors count too, so a chain of short runs cannot overfi
 from ringrift_core.errors import PreconditionError
 
 PASSES_MAX = 4.0
-DEFAULT_PASSES = 2.0  # over the window, when no number of steps is given
+DEFAULT_PASSES = 2.0  # passes over the window when no number of steps is given
 
 
 def spent_sample_budget(samples: int, rows_total: int, passes: float) -> int:
-    """How many of the samples that a net and its ancestors have seen count against the data here.
+    """Return how many of the `samples` that a net and its ancestors have seen count against the data here.
 
-    0 if there was never enough data for them: then the net comes from elsewhere, and this data is new to it.
+    None of them count if this data could never have supplied so many. The net then comes from elsewhere, and the data
+    is new to it.
     """
     return samples if samples <= max(passes, PASSES_MAX) * rows_total else 0
 
@@ -20,17 +21,22 @@ def spent_sample_budget(samples: int, rows_total: int, passes: float) -> int:
 def plan_training_steps(
     *, rows_total: int, window: int, samples_before: int, batch: int, passes: float, wanted: int
 ) -> int:
-    """The number of steps of a run: `wanted`, or when that is 0 as many as two passes over the window need.
+    """Return the number of steps for a run. Raises PreconditionError if the data allows too few.
 
-    PreconditionError when the data allows fewer steps than wanted, or none. `rows_total` samples have ever been
-    generated, `window` of them are in the window; the net's ancestors have drawn `samples_before` for training.
+    Args:
+        rows_total: Samples ever generated.
+        window: Samples in the replay window.
+        samples_before: Samples that the net and its ancestors have drawn so far.
+        passes: How often each generated sample may be drawn, on average.
+        wanted: The steps requested. 0 asks for DEFAULT_PASSES over the window, as far as the data allows.
     """
     samples_before = spent_sample_budget(samples_before, rows_total, passes)
-    allowed = int((passes * rows_total - samples_before) // batch)
-    if allowed < max(1, wanted):
+    steps_max = int((passes * rows_total - samples_before) // batch)
+    if steps_max < max(1, wanted):
         raise PreconditionError(
-            f"{rows_total} rows allow {max(0, allowed)} more steps at batch size {batch}: this net and its "
+            f"{rows_total} rows allow {max(0, steps_max)} more steps at batch size {batch}: this net and its "
             f"ancestors have already seen {samples_before} samples (limit: {passes:g} passes per row); play new "
             "games first, or raise --passes"
         )
-    return wanted or min(allowed, max(1, int(DEFAULT_PASSES * window // batch)))
+    default_steps = max(1, int(DEFAULT_PASSES * window // batch))
+    return wanted or min(steps_max, default_steps)

@@ -38,9 +38,10 @@ GRAD_NORM_MAX = 2.0
 WARMUP_STEPS = 100
 FINAL_LR_SHARE = 0.05  # share of the learning rate that is left at the last step
 MUON_DECAY = 0.04  # extra weight decay: Muon's steps do not shrink with the gradient, so weights would grow without end
-CONVOLUTION_DIMS = 4  # of a weight
+CONVOLUTION_DIMS = 4  # dimensions of a convolution's weight tensor
+ADAMW_BETAS = (0.9, 0.99)
 
-MicroBatch = tuple[NetInputs, TrainingTargets, float]  # the number is its share of the samples
+MicroBatch = tuple[NetInputs, TrainingTargets, float]  # inputs, targets, and their share of the batch's samples
 logger = logging.getLogger(__name__)
 
 
@@ -48,7 +49,7 @@ class TrainerSettings(Hyperparameters):
     """Settings of a training run."""
 
     steps: int
-    ema: float = 0.999
+    ema: float = 0.999  # decay of the moving average of the weights
 
 
 class Trainer:
@@ -65,32 +66,46 @@ class Trainer:
         distributed: bool = False,
         loss_weight: float = 1.0,
     ) -> None:
-        """`distributed` needs an initialised process group; every rank makes each step with its part of the batch."""
+        """Move the net to the device and set up its optimiser.
+
+        `distributed` needs an initialised process group. Every rank then makes each step with its part of the batch.
+        """
         self._format = conv_memory_format(device)
         self.net = net.to(device).train()
         self.net.to(memory_format=self._format)  # type: ignore[call-overload]
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
         self.step_number = 0
-        self.learning_rate = 0.0  # of the last step
+        self.learning_rate = 0.0  # the rate used in the last step
         self.lr_scale = 1.0  # factor on the learning rate while other machines help
         self.settings = settings
         self._loss_weight = loss_weight  # see `Rank.loss_weight`
         self._micro_batches = 1  # number of parts into which a batch is split
+
         if distributed:
             fp16 = agree_on_fp16(wanted=fp16)
-        self._precision = MixedPrecision(device, torch.float16 if fp16 else torch.bfloat16 if bf16 else torch.float32)
-        own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
-        self._forward: nn.Module = CpuTrainingNet(self.net) if own_kernels else self.net
-        self._local_forward = self._forward  # without the other ranks
+        if fp16:
+            dtype = torch.float16
+        elif bf16:
+            dtype = torch.bfloat16
+        else:
+            dtype = torch.float32
+        self._precision = MixedPrecision(device, dtype)
+
+        use_cpu_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
+        self._forward: nn.Module = CpuTrainingNet(self.net) if use_cpu_kernels else self.net
+        self._local_forward = self._forward  # a forward pass that does not involve the other ranks
         self._distributed = distributed
-        self._must_sync_split = distributed and device.type == "cuda"  # on the number of parts, before the first step
+        # On GPUs, the ranks must agree on the number of micro-batches before the first step.
+        self._must_sync_split = distributed and device.type == "cuda"
         if distributed:
-            constants = [name for name, _ in self._forward.named_buffers()]  # of types that gloo cannot send
+            # The buffers are constant, and have types that gloo cannot send.
+            constants = [name for name, _ in self._forward.named_buffers()]
             ignore = DistributedDataParallel._set_params_and_buffers_to_ignore_for_model  # noqa: SLF001
             ignore(self._forward, constants)  # type: ignore[no-untyped-call]
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
+
         groups = parameter_groups(self.net, settings.weight_decay)
-        self._optimiser = Muon(groups, lr=settings.learning_rate, betas=(0.9, 0.99))
+        self._optimiser = Muon(groups, lr=settings.learning_rate, betas=ADAMW_BETAS)
 
     @property
     def device_name(self) -> str:
@@ -100,16 +115,20 @@ class Trainer:
     def step(
         self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None, *, rate: float | None = None
     ) -> Losses:
-        """Learn from one batch; returns its losses, detached. Given its `sample_offsets`, only fp16 waits for a GPU.
+        """Make one optimiser step on a batch, and return its detached losses.
 
-        `rate` replaces the learning rate of the schedule.
+        `starts` is the batch's `sample_offsets`. With it, the step does not wait for the GPU, except in fp16. `rate`
+        overrides the scheduled learning rate.
         """
         self.learning_rate = self.learning_rate_at(self.step_number) if rate is None else rate
         for group in self._optimiser.param_groups:
             group["lr"] = self.learning_rate
+
         losses = self._compute_gradients(inputs, targets, starts)
+        # After an overflow in fp16, repeat the batch with a lower loss scale.
         while not self._precision.step_unless_overflow(self._optimiser, self.net.parameters(), GRAD_NORM_MAX):
             losses = self._compute_gradients(inputs, targets, starts)
+
         self.step_number += 1
         self._update_ema()
         return losses
@@ -119,20 +138,22 @@ class Trainer:
         return self.lr_scale * self.settings.learning_rate * warmup_cosine_factor(step, self.settings.steps)
 
     def flat_weights(self) -> Tensor:
-        """A copy of the trained weights on the CPU, [weights]; their order is the same on every device."""
-        return torch.cat([it.detach().flatten() for it in self.net.parameters()]).cpu()
+        """Copy the trained weights into one CPU vector, whose order is the same on every device."""
+        return torch.cat([weight.detach().flatten() for weight in self.net.parameters()]).cpu()
 
     @torch.no_grad()
     def load_flat_weights(self, weights: Tensor) -> None:
-        """Continue from other weights; the average starts there too, and the optimiser keeps its moments."""
-        parts = weights.split([it.numel() for it in self.net.parameters()])  # type: ignore[no-untyped-call]
+        """Set the trained weights and their average from a `flat_weights` vector. The optimiser keeps its moments."""
+        parts = weights.split([weight.numel() for weight in self.net.parameters()])  # type: ignore[no-untyped-call]
         for trained, average, part in zip(self.net.parameters(), self.average.parameters(), parts, strict=True):
-            average.copy_(trained.copy_(part.view(trained.shape)))
+            trained.copy_(part.view(trained.shape))
+            average.copy_(trained)
 
     def _compute_gradients(self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""
         if self._must_sync_split:
-            # in a real step, the other ranks would wait for one that runs out of memory
+            # Find the split in a local trial pass. In a real step, the other ranks would wait for a rank that runs out
+            # of memory.
             self._must_sync_split = False
             self._backward_with_oom_retry(self._local_forward, inputs, targets, starts)
             parts = torch.tensor(self._micro_batches)
@@ -143,17 +164,17 @@ class Trainer:
     def _backward_with_oom_retry(
         self, forward: nn.Module, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None
     ) -> Losses:
-        """Compute the gradients; out of memory, this and all later batches are split into twice as many parts."""
+        """Compute the gradients. If memory runs out, split this and all later batches into twice as many parts."""
         while True:
             self._optimiser.zero_grad()
             try:
                 parts = split_micro_batches(inputs, targets, self._micro_batches, starts)
-                return sum_losses([self._accumulate_gradients(forward, *it) for it in parts])
+                return sum_losses([self._accumulate_gradients(forward, *part) for part in parts])
             except torch.OutOfMemoryError:
-                waited_for = self._distributed and forward is self._forward
-                if waited_for or 2 * self._micro_batches > len(inputs.counts):
+                are_ranks_waiting = self._distributed and forward is self._forward
+                if are_ranks_waiting or 2 * self._micro_batches > len(inputs.counts):
                     raise
-            # outside the `except` block, because the error keeps the tensors of the batch alive
+            # Free the memory outside the `except` block, because the error keeps the batch's tensors alive.
             torch.cuda.empty_cache()
             self._micro_batches *= 2
             message = "the GPU is low on memory: splitting each batch into %d parts from now on"
@@ -162,6 +183,7 @@ class Trainer:
     def _accumulate_gradients(
         self, forward: nn.Module, inputs: NetInputs, targets: TrainingTargets, share: float
     ) -> Losses:
+        """Add the gradients of a micro-batch, weighted by its share, and return its weighted losses."""
         with self._precision.autocast():
             outputs = forward(inputs, auxiliary=True)
         losses = self._compute_losses(outputs, inputs, targets)
@@ -180,9 +202,9 @@ class Trainer:
         return bool(torch.stack([weight.detach().isfinite().all() for weight in weights]).all())
 
     def state_dict(self) -> dict[str, Any]:
-        """Everything that a resumed run needs, as tensors and plain values; the same on every device."""
+        """Return everything that a resumed run needs, in a form that does not depend on the device."""
         optimiser = self._optimiser.state_dict()
-        moments = {key: dict(make_contiguous(it)) for key, it in optimiser["state"].items()}
+        moments = {key: dict(make_contiguous(tensors)) for key, tensors in optimiser["state"].items()}
         return {
             "step": self.step_number,
             "net": make_contiguous(self.net.state_dict()),
@@ -192,14 +214,15 @@ class Trainer:
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        """Load a state; KeyError, RuntimeError or ValueError when it does not fit this net."""
+        """Restore a `state_dict()`. Raises KeyError, RuntimeError or ValueError if it does not fit this net."""
         if int(state["step"]) < 0:
             raise ValueError("its step is negative")
         self._precision.load_scaler_state(state)
         self.net.load_state_dict(state["net"])
         self.average.load_state_dict(state["average"])
         self._optimiser.load_state_dict(state["optimiser"])
-        for weight, moments in self._optimiser.state.items():  # the optimiser is fast only if both have one layout
+        # The optimiser is fast only if each moment has the memory layout of its weight.
+        for weight, moments in self._optimiser.state.items():
             for name, moment in moments.items():
                 if moment.ndim == CONVOLUTION_DIMS == weight.ndim:
                     moments[name] = moment.contiguous(memory_format=self._format)
@@ -212,7 +235,8 @@ class Trainer:
 
     @torch.no_grad()
     def _update_ema(self) -> None:
-        """Move the average towards the trained weights; in early steps it follows them faster than `ema` says."""
+        """Move the averaged weights towards the trained ones."""
+        # The decay starts low and rises to `ema`, so that the initial weights fade quickly.
         decay = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
         torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - decay)
 
@@ -220,7 +244,7 @@ class Trainer:
 def split_micro_batches(
     inputs: NetInputs, targets: TrainingTargets, count: int, starts: IntArray | None = None
 ) -> Iterator[MicroBatch]:
-    """The batch in `count` parts of about the same number of samples; a single part is the batch itself.
+    """Split a batch into `count` parts of about the same number of samples.
 
     `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
     """
@@ -229,10 +253,12 @@ def split_micro_batches(
         return
     if starts is None:
         starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
+
     size = len(inputs.counts)
     ends = [size * number // count for number in range(count + 1)]
     for first, last in pairwise(ends):
-        legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
+        legal, rays, members = (slice(*bounds) for bounds in starts[:, [first, last]].tolist())
+        # `rays` and `member_of` index the legal ids, so they are shifted to the start of this part.
         part = NetInputs(
             cells=inputs.cells[first:last],
             globals=inputs.globals[first:last],
@@ -242,8 +268,14 @@ def split_micro_batches(
             member_of=inputs.member_of[members] - legal.start,
             member_cell=inputs.member_cell[members],
         )
-        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
-        yield part, TrainingTargets(targets.policy[legal], *rest), (last - first) / size
+        part_targets = TrainingTargets(
+            policy=targets.policy[legal],
+            value=targets.value[first:last],
+            ownership=targets.ownership[first:last],
+            score=targets.score[first:last],
+            finish=targets.finish[first:last],
+        )
+        yield part, part_targets, (last - first) / size
 
 
 def agree_on_fp16(*, wanted: bool) -> bool:
@@ -257,7 +289,7 @@ def agree_on_fp16(*, wanted: bool) -> bool:
 
 
 def conv_memory_format(device: torch.device) -> torch.memory_format:
-    """The memory layout of convolution weights: on a GPU that of the activations, else each pass converts them."""
+    """Return the layout for convolution weights. On a GPU it matches the activations, which saves conversions."""
     return torch.channels_last if device.type == "cuda" else torch.contiguous_format
 
 
@@ -271,12 +303,12 @@ def warmup_cosine_factor(step: int, steps: int) -> float:
     warmup = min(WARMUP_STEPS, steps // 10)
     if step < warmup:
         return (step + 1) / warmup
-    done = (step - warmup) / max(1, steps - warmup)
-    return FINAL_LR_SHARE + (1 - FINAL_LR_SHARE) * (1 + cos(pi * min(1.0, done))) / 2
+    progress = (step - warmup) / max(1, steps - warmup)
+    return FINAL_LR_SHARE + (1 - FINAL_LR_SHARE) * (1 + cos(pi * min(1.0, progress))) / 2
 
 
 def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
-    """Parameter groups for the optimiser: weight decay applies to weights, not to biases.
+    """Group the parameters for the optimiser: Muon trains the hidden layers' matrices, and biases do not decay.
 
     Nets of version 1 use AdamW alone, so that earlier releases can continue their runs.
     """
@@ -292,11 +324,11 @@ def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
 
 def scale_and_detach(losses: Losses, share: float) -> Losses:
     """The losses times `share`, detached from the graph."""
-    return Losses(*(getattr(losses, it.name).detach() * share for it in fields(Losses)))
+    return Losses(*(getattr(losses, field.name).detach() * share for field in fields(Losses)))
 
 
 def sum_losses(losses: Sequence[Losses]) -> Losses:
     """The losses of a batch: the sum over its parts, each already weighted by its share."""
     if len(losses) == 1:
         return losses[0]
-    return Losses(*(torch.stack([getattr(one, it.name) for one in losses]).sum() for it in fields(Losses)))
+    return Losses(*(torch.stack([getattr(part, field.name) for part in losses]).sum() for field in fields(Losses)))

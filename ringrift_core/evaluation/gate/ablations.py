@@ -18,7 +18,7 @@ def ablation_roles(search: int) -> tuple[OpponentRole, ...]:
 
 
 def candidate_in_matchup(candidate: MatchAgent, role: OpponentRole) -> MatchAgent:
-    """The candidate as it plays against an opponent."""
+    """Return the candidate as it plays in a matchup: with its solver off for NO_SOLVER, otherwise unchanged."""
     if role is not OpponentRole.NO_SOLVER:
         return candidate
     settings = parse_search_options(candidate.options, candidate.search)

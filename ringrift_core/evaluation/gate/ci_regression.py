@@ -8,6 +8,7 @@ the gauntlet does.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from math import ceil
 from typing import Literal
 
 import numpy as np
@@ -37,10 +38,8 @@ class GateThoroughness(StrEnum):
 CI_GAMES = ("square8_2p", "hex8_2p")
 NIGHTLY_GAMES = (*CI_GAMES, "square8_3p", "hex8_3p", "square8_4p", "hex8_4p", "square19_2p", "hexagonal_2p")
 GAMES = {GateThoroughness.CI: 100, GateThoroughness.NIGHTLY: 400}  # per match
-SEARCH_GAMES = {
-    GateThoroughness.CI: 200,
-    GateThoroughness.NIGHTLY: 400,
-}  # of heuristic:16 against heuristic, a closer match
+# Games for heuristic:16 against heuristic, which is a closer match.
+SEARCH_GAMES = {GateThoroughness.CI: 200, GateThoroughness.NIGHTLY: 400}
 LARGE_GAMES = 60  # per match on a large board
 BASELINES = {
     OpponentRole.RANDOM: "random",
@@ -69,12 +68,12 @@ class GateMatchSpec:
 
     game: str
     agent: str
-    opponent: str  # in all other seats
+    opponent: str  # plays all other seats
     games: int
     min_win_rate: float
     require_significance: bool = True
     blocking: bool = True
-    role: OpponentRole | None = None  # of the opponent, in the matches of a net
+    role: OpponentRole | None = None  # the opponent's role, if the match tests a net
 
     @property
     def name(self) -> str:
@@ -98,7 +97,7 @@ class MatchReport(BaseModel):
     draws: int
     decisive_games: int
     win_rate: float
-    win_rate_ci_low: float  # 95 %, over blocks
+    win_rate_ci_low: float  # the 95 % interval, computed over blocks
     win_rate_ci_high: float
     min_win_rate: float
     require_significance: bool
@@ -157,7 +156,10 @@ def run_gate(
     model: Agent | None,
     show: Callable[[str], None],
 ) -> GateReport:
-    """Play the matches; `model`, if given, plays as the first agent of each. InvalidArgumentError without a match."""
+    """Play the matches; `model`, if given, plays as the first agent of each.
+
+    Raises InvalidArgumentError without a match.
+    """
     if not matches:
         raise InvalidArgumentError("a gate needs at least one match")
     reports = []
@@ -175,15 +177,15 @@ def run_gate(
 
 
 def play_fixed_match(match: GateMatchSpec, seed: list[int], model: Agent | None) -> list[int]:
-    """Play a match; return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
+    """Play a match. Return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
     key = ConfigKey.parse(match.game)
     agent = model or load_agent(match.agent, key)
     if match.role is not None:
         agent = with_search(agent, candidate_in_matchup(agent.identity, match.role))
-    mine, theirs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(2))
-    others = [load_agent(match.opponent, key).player(theirs)] * (key.players - 1)
-    openings = OpeningBook.of(key).draw(-(-match.games // key.players), seed)
-    return play_match(key, [agent.player(mine), *others], openings).blocks()
+    agent_rng, opponent_rng = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(2))
+    others = [load_agent(match.opponent, key).player(opponent_rng)] * (key.players - 1)
+    openings = OpeningBook.of(key).draw(ceil(match.games / key.players), seed)
+    return play_match(key, [agent.player(agent_rng), *others], openings).blocks()
 
 
 def build_match_report(match: GateMatchSpec, blocks: Sequence[int], draws: int = 0) -> MatchReport:
@@ -192,7 +194,7 @@ def build_match_report(match: GateMatchSpec, blocks: Sequence[int], draws: int =
     wins = sum(won * count for won, count in enumerate(blocks))
     rate = wins / decisive if decisive else 0.0
     low, high = block_win_rate_interval(blocks) if decisive else (0.0, 1.0)
-    enough = low > match.min_win_rate if match.require_significance else rate >= match.min_win_rate
+    meets_threshold = low > match.min_win_rate if match.require_significance else rate >= match.min_win_rate
     return MatchReport(
         name=match.name,
         game=match.game,
@@ -209,7 +211,7 @@ def build_match_report(match: GateMatchSpec, blocks: Sequence[int], draws: int =
         min_win_rate=round(match.min_win_rate, 6),
         require_significance=match.require_significance,
         blocking=match.blocking,
-        passes=decisive > 0 and enough,
+        passes=decisive > 0 and meets_threshold,
     )
 
 

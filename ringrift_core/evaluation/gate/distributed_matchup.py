@@ -22,13 +22,14 @@ from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match
 from ringrift_core.evaluation.matches.runner import MatchGameRecord
 from ringrift_core.evaluation.matches.series import MatchSeries, is_complete_chunk
 
-PART_PURPOSE = "part"  # stored with the matches
+PART_PURPOSE = "part"  # the `purpose` of a match that is a part
 ChunkRange = tuple[int, int]  # number of the first block, and of the one after the last
 AHEAD_MAX = 16  # missing chunks offered to helpers: twice as many as may help (evaluation.split_max)
-TIMEOUT_FACTOR = 2.0  # a helper's time since it was first seen playing a chunk, in multiples of this process' own time
-GRACE = 0.5  # minimum wait once the chunk is needed, in the same unit
+# A helper is overdue after this many times the local playing time, counted from when it was first seen on the chunk.
+TIMEOUT_FACTOR = 2.0
+GRACE = 0.5  # minimum wait once the chunk is needed, as a multiple of the local playing time
 UNMEASURED_S = 30.0  # assumed own time for a chunk until this process has played one
-PAUSE_S = 0.2  # between two checks for finished parts
+PAUSE_S = 0.2  # interval between checks for finished parts
 
 
 class RemoteChunkSource(Protocol):
@@ -38,11 +39,11 @@ class RemoteChunkSource(Protocol):
         """The chunks of a matchup that others play or have played, each with its path once it is finished."""
 
     def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
-        """The games of a finished chunk; empty if they fail the checks."""
+        """Return the games of a finished chunk. The result is empty if they fail the checks."""
 
 
 class NullChunkSource:
-    """Parts of a gauntlet that runs without the help of other processes."""
+    """The chunk source of a gauntlet without helpers."""
 
     def delegated_chunks(self, _matchup: int) -> Mapping[ChunkRange, Path | None]:
         """Return no chunks."""
@@ -72,8 +73,12 @@ class FileChunkSource:
         except StorageError as error:
             self._reject_file(self._path, str(error))
             return {}
-        found = {(it.first, it.last): None if it.file is None else Path(it.file) for it in parts if it.row == matchup}
-        return {chunk: path for chunk, path in found.items() if path not in self._rejected}
+        paths = {
+            (part.first, part.last): None if part.file is None else Path(part.file)
+            for part in parts
+            if part.row == matchup
+        }
+        return {chunk: path for chunk, path in paths.items() if path not in self._rejected}
 
     def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGameRecord]:
         """Check and replay the games of a part; if they fail, report that and return none."""
@@ -95,7 +100,7 @@ class ChunkStarted:
 
     matchup: int
     chunk: ChunkRange
-    ahead: tuple[ChunkRange, ...]  # in their order, without `chunk`; AHEAD_MAX at most
+    ahead: tuple[ChunkRange, ...]  # up to AHEAD_MAX other missing chunks, in order
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,9 +134,10 @@ class AdaptiveHelperTimeout:
 
 
 def choose_next_chunk(missing: Sequence[int], claimed: Collection[int], *, overdue: bool) -> int | None:
-    """Choose which of the missing chunks, given in order, this process plays now; None: wait for helpers.
+    """Choose the missing chunk that this process plays next, or return None to wait for helpers.
 
-    Helpers play the `claimed` chunks; `overdue` says that their time for the first missing one is up.
+    `missing` is in order. Helpers are playing the `claimed` chunks, and `overdue` says that their time for the first
+    missing chunk is up.
     """
     if overdue or missing[0] not in claimed:
         return missing[0]
@@ -154,7 +160,10 @@ class MatchupRunner:
         self._chunks = chunks
         self._helpers = helpers
         self._timeout = timeout
-        self._known = {i: list(games) for i, chunk in enumerate(chunks) if (games := series.stored_games(*chunk))}
+        self._known: dict[int, list[MatchGameRecord]] = {}  # the games of each finished chunk
+        for number, chunk in enumerate(chunks):
+            if games := series.stored_games(*chunk):
+                self._known[number] = list(games)
         self._claimed_at: dict[int, float] = {}  # when a helper was first seen playing a chunk
 
     def __iter__(self) -> Iterator[list[MatchGameRecord]]:
@@ -162,19 +171,21 @@ class MatchupRunner:
             yield self._get_or_play_chunk(number)
 
     def _get_or_play_chunk(self, number: int) -> list[MatchGameRecord]:
-        """The games of a chunk, played if necessary; those of all earlier chunks are known already."""
+        """Return the games of a chunk, waiting for a helper or playing it here. Earlier chunks must be finished."""
         needed_at = self._helpers.clock()
         while number not in self._known:
             claimed = self._collect_helper_chunks()
             if number in self._known:
                 break
-            missing = [it for it in range(number, len(self._chunks)) if it not in self._known]
+
+            # While a helper plays the needed chunk, use the time for a later one.
+            missing = [index for index in range(number, len(self._chunks)) if index not in self._known]
             choice = choose_next_chunk(missing, claimed, overdue=self._is_helper_overdue(number, needed_at))
             if choice is None:
                 self._series.watch.beat()
                 self._helpers.sleep(PAUSE_S)
                 continue
-            if choice in claimed:
+            if choice in claimed:  # its helper is overdue
                 self._timeout.wait_factor /= 2
             self._play_chunk(choice, missing)
         return self._known[number]
@@ -183,16 +194,18 @@ class MatchupRunner:
         first, last = self._chunks[number]
         now = self._helpers.clock()
         own_s = self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
-        return now - self._claimed_at.get(number, now) >= TIMEOUT_FACTOR * own_s and now - needed_at >= GRACE * own_s
+        helper_s = now - self._claimed_at.get(number, now)
+        waited_s = now - needed_at
+        return helper_s >= TIMEOUT_FACTOR * own_s and waited_s >= GRACE * own_s
 
     def _collect_helper_chunks(self) -> Collection[int]:
-        """Use the chunks that helpers have finished; return those that they are still playing."""
+        """Use the chunks that helpers have finished. Return those that they are still playing."""
         claimed = []
-        offered = self._helpers.parts.delegated_chunks(self._matchup)
+        delegated_paths = self._helpers.parts.delegated_chunks(self._matchup)
         for number, chunk in enumerate(self._chunks):
-            if number in self._known or chunk not in offered:
+            if number in self._known or chunk not in delegated_paths:
                 continue
-            path = offered[chunk]
+            path = delegated_paths[chunk]
             if path is None:
                 claimed.append(number)
                 self._claimed_at.setdefault(number, self._helpers.clock())
@@ -205,20 +218,24 @@ class MatchupRunner:
 
     def _play_chunk(self, number: int, missing: Sequence[int]) -> None:
         chunk = self._chunks[number]
-        ahead = tuple(self._chunks[it] for it in missing if it != number)[:AHEAD_MAX]
+        ahead = tuple(self._chunks[index] for index in missing if index != number)[:AHEAD_MAX]
         self._helpers.on_chunk_started(ChunkStarted(self._matchup, chunk, ahead))
-        began = self._helpers.clock()
+        started_at = self._helpers.clock()
         self._known[number] = self._series.play(*chunk)
-        self._timeout.record_local_duration(chunk[1] - chunk[0], self._helpers.clock() - began)
+        self._timeout.record_local_duration(chunk[1] - chunk[0], self._helpers.clock() - started_at)
 
 
 def verify_helper_chunk(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGameRecord]:
-    """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
+    """Check and replay a part and return its games.
+
+    Raises StorageError if they are not those of this chunk and series.
+    """
     expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
     if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
         raise StorageError(
             "this partial result belongs to another match: its game, agents, opening book or seed differs"
         )
+
     games = [MatchGameRecord(**dict(game)) for game in match.games]
     openings = series.openings[slice(*chunk)]
     players = series.book.key.players

@@ -6,20 +6,33 @@ the first one that decides. The numbers are in thresholds.py, and the rationale 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime
 from itertools import chain, islice
 from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
-from ringrift_core.evaluation.gate import distributed_matchup as distributed
 from ringrift_core.evaluation.gate import gauntlet_result
-from ringrift_core.evaluation.gate import thresholds as win_rates
 from ringrift_core.evaluation.gate.ablations import ablation_roles, candidate_in_matchup
+from ringrift_core.evaluation.gate.distributed_matchup import (
+    NO_HELPERS,
+    AdaptiveHelperTimeout,
+    ChunkRange,
+    HelperHooks,
+    MatchupRunner,
+)
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.thresholds import (
+    BETA,
+    DEFAULT_THRESHOLDS,
+    GAMES_MIN,
+    GateThresholds,
+    MatchupTestSpec,
+    alpha_for_nth_candidate,
+    matchup_rules,
+)
 from ringrift_core.evaluation.matches.match_file import MatchAgent, write_match
 from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
@@ -29,8 +42,9 @@ from ringrift_core.players.factory import Agent, load_agent, with_search
 from ringrift_core.search.settings import GumbelSettings
 from ringrift_core.storage import make_writable_folder
 
-PURPOSE = "gauntlet"  # stored with the matches
-CHUNK_GAMES = 64  # played in lockstep: enough for the batches of a CPU, few enough to stop soon after the test decides
+PURPOSE = "gauntlet"  # the `purpose` of a gauntlet's stored matches
+# Games played in lockstep: enough to fill the batches of a CPU, few enough to stop soon after the test decides.
+CHUNK_GAMES = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,12 +63,12 @@ class GauntletSettings:
     games: int | None = None  # minimum per opponent before a decision; None: GAMES_MIN, or `games_max` if less
     games_max: int | None = None  # maximum per opponent; None: the cap in thresholds.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
-    thresholds: GateThresholds = win_rates.DEFAULT_THRESHOLDS
+    thresholds: GateThresholds = DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
-    ablations: bool = True  # False: a first gauntlet as 0.4.0 plays it
+    ablations: bool = True  # if False, a first gauntlet skips the ablations, as 0.4.0 does
 
     def __post_init__(self) -> None:
-        """InvalidArgumentError if a number is out of range or `games` exceeds `games_max`."""
+        """Raise InvalidArgumentError if a number is out of range or `games` exceeds `games_max`."""
         if self.games is not None and self.games < 1:
             raise InvalidArgumentError("a gauntlet must play at least one game against each opponent")
         if self.games_max is not None and self.games_max < (self.games or 1):
@@ -69,22 +83,26 @@ class GauntletSettings:
         """Minimum number of games against an opponent before a decision."""
         if self.games is not None:
             return self.games
-        return win_rates.GAMES_MIN if self.games_max is None else min(win_rates.GAMES_MIN, self.games_max)
+        return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
 
-    def blocks(self, row: win_rates.MatchupTestSpec, players: int) -> tuple[int, int]:
-        """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
-        least = -(-self.games_min // players)
-        most = (self.games_max or row.cap) // players
+    def blocks(self, row: MatchupTestSpec, players: int) -> tuple[int, int]:
+        """Return the minimum and maximum number of blocks of a matchup.
+
+        Raises InvalidArgumentError if no whole number of blocks lies within the limits on games.
+        """
+        blocks_min = -(-self.games_min // players)  # rounded up
+        blocks_max = (self.games_max or row.cap) // players
+        # A limit that was left at its default gives way to one that was set.
         if self.games_max is None:
-            most = max(least, most)
+            blocks_max = max(blocks_min, blocks_max)
         elif self.games is None:
-            least = min(least, most)
-        if not 0 < least <= most:
+            blocks_min = min(blocks_min, blocks_max)
+        if not 0 < blocks_min <= blocks_max:
             raise InvalidArgumentError(
                 f"the number of games must be a multiple of {players}, so that the seats rotate; none fits "
                 f"{self.games or 1} to {self.games_max} games; raise the maximum"
             )
-        return least, most
+        return blocks_min, blocks_max
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,13 +121,16 @@ class MatchupProgress:
 def gauntlet_opponents(
     key: ConfigKey, champion: Agent | None = None, anchors: Sequence[Agent] = ()
 ) -> list[GauntletOpponent]:
-    """The opponents of a candidate: random, heuristic, the champion, and anchors that are none of these."""
-    found = [GauntletOpponent(role, load_agent(role, key)) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
-    found += [GauntletOpponent(OpponentRole.CHAMPION, champion)] if champion else []
+    """List a candidate's opponents: random, heuristic, the champion, and each anchor that is not among them."""
+    opponents = [
+        GauntletOpponent(role, load_agent(role, key)) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
+    ]
+    if champion:
+        opponents.append(GauntletOpponent(OpponentRole.CHAMPION, champion))
     for anchor in anchors:
-        if all(anchor.identity.id != known.agent.identity.id for known in found):
-            found.append(GauntletOpponent(OpponentRole.ANCHOR, anchor))
-    return found
+        if all(anchor.identity.id != opponent.agent.identity.id for opponent in opponents):
+            opponents.append(GauntletOpponent(OpponentRole.ANCHOR, anchor))
+    return opponents
 
 
 def ablation_opponents(key: ConfigKey, candidate: MatchAgent) -> list[GauntletOpponent]:
@@ -131,19 +152,22 @@ class GameGauntlet:
         settings: GauntletSettings,
         folder: Path,
         watch: SeriesHooks = NO_HOOKS,
-        helpers: distributed.HelperHooks = distributed.NO_HELPERS,
+        helpers: HelperHooks = NO_HELPERS,
     ) -> None:
-        """InvalidArgumentError if the book has too few openings for the maximum number of games."""
+        """Load the opening book. Raises InvalidArgumentError if it is too small for the longest matchup."""
         self._key = key
         self._settings = settings
         self._folder = folder
         self._hooks = watch
         self._helpers = helpers
-        self._timeout = distributed.AdaptiveHelperTimeout()
+        self._timeout = AdaptiveHelperTimeout()
         self._book = OpeningBook.of(key, settings.book)
-        self._alpha = win_rates.alpha_for_nth_candidate(settings.candidate_number)
-        self._rules = win_rates.matchup_rules(key.players, settings.thresholds)
-        self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
+        self._alpha = alpha_for_nth_candidate(settings.candidate_number)
+        self._rules = matchup_rules(key.players, settings.thresholds)
+
+        # Draw once now, so that a book that is too small fails before any game is played.
+        blocks_max = max(settings.blocks(rule, key.players)[1] for rule in self._rules.values())
+        self._book.draw(blocks_max, settings.seed)
 
     def run(
         self,
@@ -155,19 +179,21 @@ class GameGauntlet:
         """Play the opponents, cheap ones first, until a matchup is not passed; `now` is stored as `created_at`."""
         validate_opponents(candidate, opponents)
         make_writable_folder(self._folder)
+
         matchups: list[gauntlet_result.MatchupResult] = []
         for number, opponent in enumerate(self.matchup_order(candidate, opponents)):
             matchups.append(self._play_matchup(number, candidate, opponent, now, progress))
             if not matchups[-1].passes:
                 break
-        search = asdict(GumbelSettings())
+
+        search = GumbelSettings()
         return gauntlet_result.GauntletResult(
             form=gauntlet_result.oldest_format(candidate.identity, matchups),
             config_key=str(self._key),
             candidate=candidate.identity,
             candidate_number=self._settings.candidate_number,
             search=gauntlet_result.SearchParameters(
-                **{name: search[name] for name in ("considered", "visit_weight", "value_weight")}
+                considered=search.considered, visit_weight=search.visit_weight, value_weight=search.value_weight
             ),
             book=self._book.record,
             seed=self._settings.seed,
@@ -179,7 +205,10 @@ class GameGauntlet:
         )
 
     def matchup_order(self, candidate: Agent, opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:
-        """The opponents in order. A search that meets both baselines but no champion also plays the ablations."""
+        """Return the opponents in playing order.
+
+        A candidate that searches, and meets both baselines but no champion, also gets the ablations.
+        """
         roles = {opponent.role for opponent in opponents} - {OpponentRole.ANCHOR}
         is_first = roles == {OpponentRole.RANDOM, OpponentRole.HEURISTIC}
         if is_first and candidate.identity.sims and self._settings.ablations:
@@ -187,7 +216,7 @@ class GameGauntlet:
         return sort_opponents(opponents)
 
     def save_result(self, result: gauntlet_result.GauntletResult) -> Path:
-        """Write a result next to its matches; return its path."""
+        """Write a result next to its matches. Return its path."""
         return gauntlet_result.write_gauntlet(self._folder, result)
 
     def _play_matchup(
@@ -198,20 +227,27 @@ class GameGauntlet:
         now: datetime,
         progress: Callable[[MatchupProgress], None],
     ) -> gauntlet_result.MatchupResult:
+        """Play one opponent until the test decides or the games run out, and store the match."""
         rule = self._rules[opponent.role]
-        test = Sprt(rule.h0, rule.h1, self._alpha, win_rates.BETA)
+        test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
+
+        # Several chunks may be played at once, but the test sees them one by one. So where it stops does not depend on
+        # how they were grouped.
         chunks = self.chunks(opponent.role)
-        joined = join_chunks(chunks, series.chunks_at_once)
-        coming = chain.from_iterable(distributed.MatchupRunner(number, series, joined, self._helpers, self._timeout))
+        joined_chunks = join_chunks(chunks, series.chunks_at_once)
+        runner = MatchupRunner(number, series, joined_chunks, self._helpers, self._timeout)
+        game_stream = chain.from_iterable(runner)
+
         games: list[MatchGameRecord] = []
         result = series.result(games)
         for first, last in chunks:
-            games += islice(coming, (last - first) * self._key.players)
+            games += islice(game_stream, (last - first) * self._key.players)
             result = series.result(games)
             progress(self._build_progress(opponent, test, result))
             if len(games) >= self._settings.games_min and test.outcome(result.blocks()) is not SprtOutcome.UNDECIDED:
                 break
+
         match = series.match(games, seed=self._settings.seed, purpose=PURPOSE, now=now)
         path = write_match(self._folder, match)
         return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), path.stem)
@@ -225,70 +261,70 @@ class GameGauntlet:
 
     def openings(self, number: int, role: OpponentRole) -> tuple[Opening, ...]:
         """The openings of matchup `number`, one for each block of its maximum number of games."""
-        _, most = self._settings.blocks(self._rules[role], self._key.players)
-        return self._book.draw(most, self._matchup_seed(number))
+        _, blocks_max = self._settings.blocks(self._rules[role], self._key.players)
+        return self._book.draw(blocks_max, self._matchup_seed(number))
 
     def _matchup_seed(self, number: int) -> list[int]:
-        """Gives each matchup its own openings and random generators."""
+        """Return the seed that gives a matchup its own openings and random generators."""
         return [self._settings.seed, number]
 
-    def chunks(self, role: OpponentRole) -> tuple[distributed.ChunkRange, ...]:
-        """The chunks of a matchup; one ends at the minimum number of blocks, where the test may first decide."""
-        least, most = self._settings.blocks(self._rules[role], self._key.players)
+    def chunks(self, role: OpponentRole) -> tuple[ChunkRange, ...]:
+        """Cut a matchup into chunks. One ends at the minimum number of blocks, where the test may first decide."""
+        blocks_min, blocks_max = self._settings.blocks(self._rules[role], self._key.players)
         size = max(1, CHUNK_GAMES // self._key.players)
-        found: list[distributed.ChunkRange] = []
+        chunks: list[ChunkRange] = []
         first = 0
-        while first < most:
-            last = min(first + size, least if first < least else most)
-            found.append((first, last))
+        while first < blocks_max:
+            last = min(first + size, blocks_min if first < blocks_min else blocks_max)
+            chunks.append((first, last))
             first = last
-        return tuple(found)
+        return tuple(chunks)
 
     def _build_progress(self, opponent: GauntletOpponent, test: Sprt, result: MatchResult) -> MatchupProgress:
-        _, most = self._settings.blocks(self._rules[opponent.role], self._key.players)
+        _, blocks_max = self._settings.blocks(self._rules[opponent.role], self._key.players)
         return MatchupProgress(
             opponent=opponent.role,
             name=opponent.agent.identity.name,
             games=len(result.games),
-            cap=most * self._key.players,
+            cap=blocks_max * self._key.players,
             wins=result.wins[0],
             llr=test.llr(result.blocks()),
             bounds=test.bounds,
         )
 
 
-def join_chunks(chunks: Sequence[distributed.ChunkRange], at_once_max: int) -> tuple[distributed.ChunkRange, ...]:
+def join_chunks(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, ...]:
     """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
     """
-    found = []
-    done = 0
-    while some := chunks[done : done + min(at_once_max, max(2, done))]:
-        found.append((some[0][0], some[-1][1]))
-        done += len(some)
-    return tuple(found)
+    joined_chunks = []
+    chunks_used = 0
+    while group := chunks[chunks_used : chunks_used + min(at_once_max, max(2, chunks_used))]:
+        joined_chunks.append((group[0][0], group[-1][1]))
+        chunks_used += len(group)
+    return tuple(joined_chunks)
 
 
 def sort_opponents(opponents: Sequence[GauntletOpponent]) -> list[GauntletOpponent]:
     """Sort opponents in the order in which they are played: cheap ones first."""
-    return sorted(opponents, key=lambda one: tuple(OpponentRole).index(one.role))
+    return sorted(opponents, key=lambda opponent: tuple(OpponentRole).index(opponent.role))
 
 
 def validate_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> None:
-    """InvalidArgumentError if there are no opponents, or if the champion or an anchor is the candidate itself."""
+    """Raise InvalidArgumentError if there are no opponents, or the candidate is also the champion or an anchor."""
     if not opponents:
         raise InvalidArgumentError("a gauntlet needs at least one opponent")
     for opponent in opponents:
-        same = opponent.agent.identity.id == candidate.identity.id
-        if same and opponent.role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR}:
+        is_candidate = opponent.agent.identity.id == candidate.identity.id
+        if is_candidate and opponent.role in {OpponentRole.CHAMPION, OpponentRole.ANCHOR}:
             raise InvalidArgumentError(f"the candidate cannot also be the {opponent.role}: {candidate.identity.name}")
 
 
 def build_matchup_result(
-    rule: win_rates.MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
+    rule: MatchupTestSpec, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
 ) -> gauntlet_result.MatchupResult:
-    """The result of a finished matchup; blocks[k]: openings with k of P games won by the candidate, [P + 1]."""
+    """Summarise a finished matchup. `blocks[k]` counts the blocks in which the candidate won k games."""
     games = sum(blocks) * (len(blocks) - 1)
     wins = sum(won * count for won, count in enumerate(blocks))
     low, high = block_win_rate_interval(blocks)
@@ -314,10 +350,10 @@ def build_matchup_result(
 
 
 def explain_verdict(matchups: Sequence[gauntlet_result.MatchupResult]) -> str:
-    """The `reason` of a result: who was beaten, or why the last matchup did not pass."""
+    """Explain a verdict in one sentence: who was beaten, or why the last matchup was not passed."""
     matchup = matchups[-1]
     if matchup.passes:
-        return f"passed against {', '.join(each.opponent.label for each in matchups)}"
+        return f"passed against {', '.join(result.opponent.label for result in matchups)}"
     score = f"won {matchup.wins} of {matchup.games} games against {matchup.opponent.label} ({matchup.share:.1%})"
     if matchup.outcome is SprtOutcome.FAILED:
         return f"{score}: that rules out a win rate of {matchup.h1:.1%} or more"

@@ -51,8 +51,8 @@ class MatchupResult(result_files.FrozenRecordBase):
     @property
     def passes(self) -> bool:
         """Whether the candidate may proceed to the next opponent."""
-        tolerated = self.needs is PassRule.NO_DISPROOF and self.outcome is SprtOutcome.UNDECIDED
-        return self.outcome is SprtOutcome.PASSED or tolerated
+        is_tolerated = self.needs is PassRule.NO_DISPROOF and self.outcome is SprtOutcome.UNDECIDED
+        return self.outcome is SprtOutcome.PASSED or is_tolerated
 
     @model_validator(mode="after")
     def _check_counts(self) -> Self:
@@ -80,11 +80,11 @@ class GauntletResult(result_files.ResultFileBase):
     INDENT: ClassVar[int | None] = 1
     form: Format = "ringrift.gauntlet/1"
     candidate: MatchAgent
-    candidate_number: Annotated[int, Field(ge=1)]  # counted since the champion was promoted
+    candidate_number: Annotated[int, Field(ge=1)]  # the candidate's number since the champion's promotion
     search: SearchParameters
     book: OpeningBookRef
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
-    games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
+    games_min: Annotated[int, Field(ge=1)]  # minimum games per opponent before a decision
     rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
     verdict: SprtOutcome
     reason: result_files.Label
@@ -103,8 +103,8 @@ class GauntletResult(result_files.ResultFileBase):
     @property
     def isolates_net(self) -> bool:
         """Whether the candidate has played the champion, or all ablations."""
-        played = {matchup.opponent for matchup in self.rows}
-        return OpponentRole.CHAMPION in played or played.issuperset(ablation_roles(self.candidate.search))
+        roles = {matchup.opponent for matchup in self.rows}
+        return OpponentRole.CHAMPION in roles or roles.issuperset(ablation_roles(self.candidate.search))
 
     @model_validator(mode="after")
     def _check_matchups(self) -> Self:
@@ -136,10 +136,10 @@ def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
 
 
 def write_gauntlet(folder: Path, result: GauntletResult) -> Path:
-    """Write a result into `gauntlets` below the folder of the matches, complete or not at all; return its path."""
+    """Write a result into `gauntlets` below the folder of the matches, complete or not at all. Return its path."""
     return result_files.write_named_by_digest(folder / FOLDER, result)
 
 
 def read_gauntlet(path: Path) -> GauntletResult:
-    """Read a result; StorageError if it is damaged, was played by other rules, or is not a gauntlet result."""
+    """Read a result. Raises StorageError if it is damaged, was played by other rules, or is not a gauntlet result."""
     return result_files.read_record(path, GauntletResult, "gauntlet", RESULT_BYTES_MAX)

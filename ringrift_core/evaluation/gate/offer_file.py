@@ -13,7 +13,7 @@ from ringrift_core.evaluation.result_files import FrozenRecordBase
 from ringrift_core.storage import read_bounded, write_atomic
 
 OFFER_BYTES_MAX = 1 << 20
-PARTS_MAX = 1024  # per gauntlet: enough for 2,000 games against each of 20 opponents, in chunks of 64
+PARTS_MAX = 1024  # limit per gauntlet: enough for 2,000 games against each of 20 opponents, in chunks of 64
 
 Number = Annotated[int, Field(ge=0, lt=1 << 31)]
 
@@ -21,7 +21,7 @@ Number = Annotated[int, Field(ge=0, lt=1 << 31)]
 class DelegatedChunk(FrozenRecordBase):
     """A chunk that another node is playing or has played."""
 
-    row: Number
+    row: Number  # number of the matchup
     first: Number  # number of the first block
     last: Number  # number of the block after the last
     file: str | None = None  # path of the stored match; None: still being played
@@ -35,12 +35,12 @@ class DelegatedChunkList(FrozenRecordBase):
 
 
 def write_delegated_chunks(path: Path, offer: DelegatedChunkList) -> None:
-    """Write an offer; StorageError if the disk fails."""
+    """Write an offer. Raises StorageError if the disk fails."""
     write_atomic(path, offer.model_dump_json().encode())
 
 
 def read_delegated_chunks(path: Path) -> DelegatedChunkList:
-    """Read an offer, an empty one if the file is missing; StorageError if it is damaged."""
+    """Read an offer, an empty one if the file is missing. Raises StorageError if it is damaged."""
     if not path.exists():
         return DelegatedChunkList()
     try:

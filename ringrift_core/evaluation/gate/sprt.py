@@ -4,18 +4,26 @@ A block is one opening played once in every seat rotation; the candidate wins k 
 depend on one another in unknown ways, so the test assumes only that the mean share k / P is at most h0
 (H0) or at least h1 (H1), and holds its error rates for every distribution of k with such a mean.
 
-It is a betting test with one bettor against each hypothesis. The one against H0 stakes a fraction f of their wealth on
-each block: a block of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a
-mean above 1, so the wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most
-alpha (Ville 1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of
-blocks. The one against H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is
-Wald's likelihood ratio and the second its inverse; fishtest's generalised test is the pair with f chosen in hindsight:
-only simulation vouches for its error rates, and in its normal approximation they do not hold where losses are few.
+It is a betting test, with one bettor against each hypothesis. The bettor against H0 stakes a fraction f of their
+wealth on each block, so a block with the share x multiplies the wealth by 1 - f + f * x / h0. Under H0 this factor has
+a mean of at most 1, which makes the wealth a non-negative supermartingale. The probability that it ever reaches
+1 / alpha is then at most alpha (Ville 1939). This holds however often it is checked and however few the losses are, so
+the test needs no pseudo-counts and no minimum number of blocks. The bettor against H1 stakes on losses in the same way.
 
-Each bettor divides their wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or
-more: games of an opening independent, some openings decided alike in all their games, all openings so, a candidate
-better by the same odds again. The third guarantees that the test terminates: log is concave, so under any distribution
-of mean h1 its wealth grows by at least kl(h1, h0) a block. docs/measurements.md has the number of games needed.
+For single games and f = (h1 - h0) / (1 - h0), the first wealth is Wald's likelihood ratio and the second its inverse.
+Fishtest's generalised test chooses f in hindsight instead. Only simulation supports its error rates, and in its normal
+approximation they do not hold when losses are few.
+
+The best f (the Kelly fraction) depends on the distribution of k. So each bettor divides their wealth among the best
+fractions for four alternatives:
+
+1. The mean is h1, and the games of a block are independent.
+2. The mean is h1, and in some blocks all games have the same result.
+3. The mean is h1, and in every block all games have the same result.
+4. The games are independent, and the odds are as far above those of h1 as those are above h0.
+
+The third guarantees that the test ends. Since log is concave, its expected log wealth grows by at least KL(h1, h0) per
+block under any distribution with the mean h1. docs/measurements.md has the number of games needed.
 """
 
 import operator
@@ -31,11 +39,11 @@ from numpy.typing import ArrayLike, NDArray
 from ringrift_core.errors import InvalidArgumentError
 
 FloatArray = NDArray[np.float64]
-WEIGHTS = np.array([0.6, 0.2, 0.1, 0.1])  # wealth per alternative: independent, some alike, all alike, better again
-CORRELATED_SHARE = 0.4  # of the openings, in the alternative where some are decided alike
+WEIGHTS = np.array([0.6, 0.2, 0.1, 0.1])  # initial wealth for each of the four alternatives
+CORRELATED_SHARE = 0.4  # share of the blocks whose games all have the same result, in alternative 2
 FRACTION_MAX = 0.99  # a block without a win leaves one hundredth, so that no wealth ever drops to zero
 BISECTION_STEPS = 50  # bisection steps on [0, FRACTION_MAX], enough to reach rounding error
-GAMES_MAX = 4  # per block: one per seat rotation
+GAMES_MAX = 4  # the most games in a block: one per seat rotation
 
 
 class SprtOutcome(StrEnum):
@@ -48,7 +56,7 @@ class SprtOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sprt:
-    """The test of a share of at most h0 against one of at least h1; InvalidArgumentError for invalid parameters.
+    """Tests a win rate of at most h0 against one of at least h1. Invalid parameters raise InvalidArgumentError.
 
     If the true share is h0 or less, the probability that it ever returns PASSED is at most alpha; if it is h1 or more,
     that of FAILED is at most beta. This holds however often the test is evaluated.
@@ -60,7 +68,8 @@ class Sprt:
     beta: float = 0.05
 
     def __post_init__(self) -> None:
-        if not (0 < self.h0 < self.h1 < 1 and 1 - self.h1 < 1 - self.h0 < 1):  # the second part: also after rounding
+        # The loss rates must stay in order after rounding too, because the second bettor uses them.
+        if not (0 < self.h0 < self.h1 < 1 and 1 - self.h1 < 1 - self.h0 < 1):
             raise InvalidArgumentError(f"a test needs 0 < h0 < h1 < 1, not h0 = {self.h0} and h1 = {self.h1}")
         if not (0 < self.alpha < 0.5 and 0 < self.beta < 0.5):
             raise InvalidArgumentError(f"a test needs error rates between 0 and 0.5, not {self.alpha} and {self.beta}")
@@ -71,25 +80,31 @@ class Sprt:
         return log(self.beta), -log(self.alpha)
 
     def llr(self, counts: Sequence[int]) -> float:
-        """Log wealth of the bettor who is closer to ending the test, negated for the one against H1.
+        """Return the test statistic, which plays the part of a log-likelihood ratio.
 
-        It is 0 while neither has gained. counts[k]: number of blocks in which the candidate won k of P games, [P + 1],
-        P = 1..4; InvalidArgumentError for anything else.
+        It is the log wealth of the bettor who is closer to ending the test, negated for the bettor against H1. It is 0
+        while neither has gained.
+
+        `counts[k]` is the number of blocks in which the candidate won k of P games, for P = 1..4. Invalid counts raise
+        InvalidArgumentError.
         """
         return float(self.llrs(_validate_counts(counts)))
 
     def llrs(self, counts: ArrayLike) -> FloatArray:
-        """The same for many tests at once: counts [..., P + 1], unchecked, to [...]."""
+        """Compute `llr` for many tests at once. `counts` has the shape [..., P + 1] and is not validated."""
         blocks = np.asarray(counts, np.float64)
         games = blocks.shape[-1] - 1
-        won = _log_wealth(_wealth_factors(self.h0, self.h1, games), blocks)
-        lost = _log_wealth(_wealth_factors(1 - self.h1, 1 - self.h0, games), blocks[..., ::-1])
+        against_h0 = _log_wealth(_wealth_factors(self.h0, self.h1, games), blocks)
+        # Betting against H1 is the same bet with wins and losses exchanged.
+        against_h1 = _log_wealth(_wealth_factors(1 - self.h1, 1 - self.h0, games), blocks[..., ::-1])
+
         low, high = self.bounds
-        llrs = np.where(won / high >= lost / -low, np.maximum(won, 0.0), np.minimum(-lost, 0.0))
+        is_closer_to_passing = against_h0 / high >= against_h1 / -low
+        llrs = np.where(is_closer_to_passing, np.maximum(against_h0, 0.0), np.minimum(-against_h1, 0.0))
         return np.asarray(llrs, np.float64)
 
     def outcome(self, counts: Sequence[int]) -> SprtOutcome:
-        """The verdict after these blocks; `counts` as in `llr`."""
+        """Return the verdict for these block counts, which are given as for `llr`."""
         low, high = self.bounds
         llr = self.llr(counts)
         if llr >= high:
@@ -112,40 +127,54 @@ def _validate_counts(counts: Sequence[int]) -> Sequence[int]:
 
 
 def _log_wealth(factors: FloatArray, blocks: FloatArray) -> FloatArray:
-    """Log of the wealth after blocks [..., P + 1] with factors [fractions, P + 1]: [...]."""
-    logs = np.stack([blocks @ row for row in np.log(factors)])
-    top = logs.max(axis=0)
-    return np.asarray(top + np.log(np.tensordot(WEIGHTS, np.exp(logs - top), axes=1)), np.float64)
+    """Return a bettor's log wealth [...] for block counts [..., P + 1] and `factors` [fractions, P + 1]."""
+    log_wealths = np.stack([blocks @ row for row in np.log(factors)])
+    # Add up the four stakes by log-sum-exp, which cannot overflow.
+    largest = log_wealths.max(axis=0)
+    return np.asarray(largest + np.log(np.tensordot(WEIGHTS, np.exp(log_wealths - largest), axes=1)), np.float64)
 
 
 @lru_cache(maxsize=256)
 def _wealth_factors(h0: float, h1: float, games: int) -> FloatArray:
     """Factor by which a block with k wins multiplies the wealth that is bet at each fraction, [fractions, P + 1]."""
     wins = np.arange(games + 1)
-    odds = h1 / (1 - h1)
-    again = odds * odds * (1 - h0) / h0
-    shares = (h1, again / (1 + again))
     ways = np.array([comb(games, count) for count in wins])
-    free, better = (ways * share**wins * (1 - share) ** (games - wins) for share in shares)
-    alike = np.where(wins == games, h1, 0.0) + np.where(wins == 0, 1 - h1, 0.0)
+
+    def binomial(share: float) -> FloatArray:
+        return np.asarray(ways * share**wins * (1 - share) ** (games - wins))
+
+    # The distribution of the wins in a block, under each alternative of the module docstring.
+    independent = binomial(h1)
+    correlated = np.where(wins == games, h1, 0.0) + np.where(wins == 0, 1 - h1, 0.0)
+    partly_correlated = (1 - CORRELATED_SHARE) * independent + CORRELATED_SHARE * correlated
+    odds = h1 / (1 - h1)
+    stronger_odds = odds * odds * (1 - h0) / h0
+    stronger = binomial(stronger_odds / (1 + stronger_odds))
+    alternatives = (independent, partly_correlated, correlated, stronger)
+
+    # A stake of 1 gains share / h0 - 1, which is a fair bet if the mean share is h0.
     gains = wins / (games * h0) - 1
-    alternatives = (free, (1 - CORRELATED_SHARE) * free + CORRELATED_SHARE * alike, alike, better)
     return np.array([1 + _kelly_fraction(gains, probs) * gains for probs in alternatives])
 
 
 def _kelly_fraction(gains: FloatArray, probs: FloatArray) -> float:
     """The fraction at which wealth grows fastest if a bet of 1 gains gains[k] with probability probs[k], [P + 1]."""
 
-    def growth(fraction: float) -> float:
+    def growth_slope(fraction: float) -> float:
+        """Return the derivative of the expected log wealth. It decreases, and is zero at the best fraction."""
         return float((probs * gains / (1 + fraction * gains)).sum())
 
-    if growth(FRACTION_MAX) >= 0:
+    if growth_slope(FRACTION_MAX) >= 0:
         return FRACTION_MAX
-    if growth(0.0) <= 0:  # shares that rounding cannot tell apart
+    if growth_slope(0.0) <= 0:  # h0 and h1 differ by no more than rounding
         return 0.0
+
     low = 0.0
     high = FRACTION_MAX
     for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
-        low, high = (middle, high) if growth(middle) > 0 else (low, middle)
+        if growth_slope(middle) > 0:
+            low = middle
+        else:
+            high = middle
     return low

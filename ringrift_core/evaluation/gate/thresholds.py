@@ -21,13 +21,13 @@ GAMES_MIN = 50  # default minimum of games against an opponent before a decision
 class PassRule(StrEnum):
     """What a candidate needs to pass a matchup."""
 
-    PROOF = "proof"  # undecided at the cap is not passed
+    PROOF = "proof"  # the test must pass; a matchup that is undecided at the cap does not
     NO_DISPROOF = "no disproof"  # only a proven loss fails
 
 
 @dataclass(frozen=True, slots=True)
 class GateThresholds:
-    """Shares of two-player games that a candidate must exceed; InvalidArgumentError outside (0, 1)."""
+    """Shares of two-player games that a candidate must exceed. Raises InvalidArgumentError outside (0, 1)."""
 
     random: float = 0.85
     heuristic: float = 0.60
@@ -44,27 +44,32 @@ class MatchupTestSpec:
     """The test against one opponent; `h0` and `h1` hold for one number of players."""
 
     opponent: OpponentRole
-    h0: float  # share of games won
-    h1: float
-    cap: int  # games; a block that would exceed it is not begun
+    h0: float  # the win rate that the candidate must be shown to exceed
+    h1: float  # a candidate with this win rate should not fail
+    cap: int  # the most games; a block that would exceed this is not begun
     needs: PassRule
 
 
 DEFAULT_THRESHOLDS = GateThresholds()
 TWO_PLAYER_RULES = (
-    MatchupTestSpec(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
-    MatchupTestSpec(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.RANDOM, h0=DEFAULT_THRESHOLDS.random, h1=0.92, cap=300, needs=PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.HEURISTIC, h0=DEFAULT_THRESHOLDS.heuristic, h1=0.68, cap=400, needs=PassRule.PROOF),
     # The solver alone beats both opponents above. NO_NET is not enough to expose that: random weights are a random
     # style of play, and some styles beat a uniform evaluator nine times in ten.
-    MatchupTestSpec(OpponentRole.NO_SOLVER, 0.60, 0.68, 400, PassRule.PROOF),
-    MatchupTestSpec(OpponentRole.NO_NET, 0.60, 0.68, 400, PassRule.PROOF),
-    MatchupTestSpec(OpponentRole.CHAMPION, DEFAULT_THRESHOLDS.champion, 0.55, 2000, PassRule.PROOF),
-    MatchupTestSpec(OpponentRole.ANCHOR, elo_to_win_rate(-35), elo_to_win_rate(0), 400, PassRule.NO_DISPROOF),
+    MatchupTestSpec(OpponentRole.NO_SOLVER, h0=0.60, h1=0.68, cap=400, needs=PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.NO_NET, h0=0.60, h1=0.68, cap=400, needs=PassRule.PROOF),
+    MatchupTestSpec(OpponentRole.CHAMPION, h0=DEFAULT_THRESHOLDS.champion, h1=0.55, cap=2000, needs=PassRule.PROOF),
+    MatchupTestSpec(
+        OpponentRole.ANCHOR, h0=elo_to_win_rate(-35), h1=elo_to_win_rate(0), cap=400, needs=PassRule.NO_DISPROOF
+    ),
 )
 
 
 def matchup_rules(players: int, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> dict[OpponentRole, MatchupTestSpec]:
-    """The rules by opponent; InvalidArgumentError unless `players` is 2..4 and each threshold allows a higher H1."""
+    """Return the test for each opponent role, converted to a game with this many players.
+
+    Raises InvalidArgumentError unless `players` is 2..4 and each threshold leaves room for a higher H1.
+    """
     shares = {
         OpponentRole.RANDOM: thresholds.random,
         OpponentRole.HEURISTIC: thresholds.heuristic,
@@ -80,11 +85,13 @@ def alpha_for_nth_candidate(candidate: int, alpha: float = ALPHA) -> float:
     """Error rate for the k-th candidate (from 1) against the same champion; over all k the rates sum to `alpha`."""
     if candidate < 1:
         raise InvalidArgumentError(f"candidate numbers start at 1, not {candidate}")
-    return alpha * 6 / (pi * candidate) ** 2
+    return alpha * 6 / (pi * candidate) ** 2  # the sum of 1 / k^2 is pi^2 / 6
 
 
 def _scale_to_player_count(rule: MatchupTestSpec, h0: float, players: int) -> MatchupTestSpec:
+    """Move a two-player rule to the threshold `h0`, and convert it to a game with this many players."""
     low = to_multiplayer_win_rate(h0, players)
+    # Keep the rule's ratio between the odds of H1 and H0.
     odds = h0 / (1 - h0) * (rule.h1 / (1 - rule.h1)) / (rule.h0 / (1 - rule.h0))
     high = to_multiplayer_win_rate(odds / (1 + odds), players)
     if not low < high < 1:

@@ -21,22 +21,24 @@ from ringrift_core.evaluation.openings import NEWEST_BOOK, OpeningBook, play_ope
 from ringrift_core.game import GameBatch
 
 GAMES_AT_ONCE = 1024  # bounds the memory
-TOLERANCE = 1e-6  # for figures that another machine computed
+TOLERANCE = 1e-6  # allows for rounding differences between machines
 
 
 def check_match(match: StoredMatch) -> None:
-    """Replay every game; StorageError names the first one that differs from its record.
+    """Replay every game. Raises StorageError for the first one that differs from its record.
 
     If the openings come from a book, it must be a book of this program, and no opening may be used twice.
     """
     book = _find_opening_book(match)
     if book is not None:
-        used = [game.opening for game in match.games[:: match.players]]
-        for block, number in enumerate(used):
-            if number >= len(book.openings) or number in used[:block]:
-                reused = "contains this opening, but it was already used in this match"
-                problem = "has no such opening" if number >= len(book.openings) else reused
-                raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {problem}")
+        opening_numbers = [game.opening for game in match.games[:: match.players]]
+        for block, number in enumerate(opening_numbers):
+            location = f"game {block * match.players}: opening {number}: {match.book}"
+            if number >= len(book.openings):
+                raise StorageError(f"{location} has no such opening")
+            if number in opening_numbers[:block]:
+                raise StorageError(f"{location} contains this opening, but it was already used in this match")
+
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]
         faults = find_replay_faults(match.config_key, part, book)
@@ -46,15 +48,16 @@ def check_match(match: StoredMatch) -> None:
 
 
 def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str] = ()) -> tuple[StoredMatch, ...]:
-    """Check the matches of a gauntlet, in `folder`, and its matchups against them; StorageError if one is invalid.
+    """Check a gauntlet's result against its matches in `folder`, and return them in the order of its matchups.
 
-    Returns the matches, in the order of the matchups. For the `absent` ones only the statistics are checked.
+    For matches named in `absent`, only the statistics are checked. Raises StorageError if anything is invalid.
     """
     matches: list[StoredMatch] = []
     for matchup in result.rows:
         if matchup.match in absent:
             _check_matchup_stats(matchup)
             continue
+
         match = read_match(folder / f"{matchup.match}.json")
         try:
             candidate = candidate_in_matchup(result.candidate, matchup.opponent)
@@ -66,6 +69,7 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
                 f"inconsistent result: match {matchup.match} is not a match of {result.candidate.name} against "
                 f"{matchup.agent.name}"
             )
+
         check_match(match)
         if tuple(match.blocks_by_wins()) != matchup.blocks:
             raise StorageError(
@@ -78,17 +82,19 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
 
 
 def _check_matchup_stats(matchup: MatchupResult) -> None:
+    """Recompute a matchup's statistics and outcome from its block counts, and compare them with the record."""
     try:
         test = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta)
     except RulesError as error:
         raise StorageError(f"the result against {matchup.opponent} has an invalid test: {error}") from None
+
     low, high = block_win_rate_interval(matchup.blocks)
     recorded = (matchup.llr, matchup.low, matchup.high)
-    found = (test.llr(matchup.blocks), low, high)
-    if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, found, strict=True)):
+    recomputed = (test.llr(matchup.blocks), low, high)
+    if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, recomputed, strict=True)):
         raise StorageError(
             f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {recorded}, "
-            f"but its games give {found}"
+            f"but its games give {recomputed}"
         )
     if test.outcome(matchup.blocks) is not matchup.outcome:
         raise StorageError(
@@ -98,21 +104,23 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
 
 
 def find_replay_faults(key: str, games: tuple[StoredGame, ...], book: OpeningBook | None) -> dict[int, str]:
-    """Replay games in lockstep; return the faults by index of the game."""
+    """Replay games in lockstep. Return the faults by index of the game."""
     batch = GameBatch.start(key, len(games))
     faults: dict[int, str] = {}
     if book is not None:
         openings = [book.openings[game.opening] for game in games]
-        begins = play_openings(GameBatch.start(key, len(games)), openings)
-        for row, (game, begin) in enumerate(zip(games, begins, strict=True)):
-            if list(game.decisions[: len(begin)]) != begin:
+        prefixes = play_openings(GameBatch.start(key, len(games)), openings)
+        for row, (game, prefix) in enumerate(zip(games, prefixes, strict=True)):
+            if list(game.decisions[: len(prefix)]) != prefix:
                 faults[row] = f"it does not begin with opening {game.opening}"
+
     for i in range(max(len(game.decisions) for game in games)):
         rows = [row for row, game in enumerate(games) if len(game.decisions) > i and row not in faults]
         try:
             batch.apply([games[row].decisions[i] for row in rows], rows)
         except RulesError:
             _apply_and_record_illegal(batch, games, rows, i, faults)
+
     endings = _endings_of_finished_games(batch, games)
     for row, game in enumerate(games):
         if row not in faults:
@@ -121,13 +129,14 @@ def find_replay_faults(key: str, games: tuple[StoredGame, ...], book: OpeningBoo
 
 
 def _apply_and_record_illegal(
-    batch: GameBatch, games: tuple[StoredGame, ...], rows: list[int], i: int, faults: dict[int, str]
+    batch: GameBatch, games: tuple[StoredGame, ...], rows: list[int], index: int, faults: dict[int, str]
 ) -> None:
+    """Apply decision `index` one game at a time, and add the games in which it is illegal to `faults`."""
     for row in rows:
         try:
-            batch.apply([games[row].decisions[i]], [row])
+            batch.apply([games[row].decisions[index]], [row])
         except RulesError:
-            faults[row] = f"its decision {i}, {games[row].decisions[i]}, is not legal there"
+            faults[row] = f"its decision {index}, {games[row].decisions[index]}, is not legal there"
 
 
 def _endings_of_finished_games(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, MatchGameEnding]:
@@ -142,9 +151,9 @@ def _compare_ending(row: int, game: StoredGame, ending: MatchGameEnding | None) 
         return {row: "it is not over after the last recorded decision"}
     for name in ("winner", "ranks", "reason", "plies"):
         recorded = getattr(game, name)
-        reached = getattr(ending, name)
-        if recorded != reached:
-            return {row: f"{name} {recorded} recorded, {reached} reached"}
+        replayed = getattr(ending, name)
+        if recorded != replayed:
+            return {row: f"{name} {recorded} recorded, {replayed} reached"}
     return {}
 
 
@@ -152,7 +161,8 @@ def _find_opening_book(match: StoredMatch) -> OpeningBook | None:
     if match.book is None:
         return None
     for version in range(1, NEWEST_BOOK + 1):
-        if (book := OpeningBook.of(match.config_key, version)).record == match.book:
+        book = OpeningBook.of(match.config_key, version)
+        if book.record == match.book:
             return book
     book = OpeningBook.of(match.config_key)
     raise StorageError(

@@ -21,7 +21,7 @@ from ringrift_core.evaluation.matches.runner import MatchGameRecord
 from ringrift_core.evaluation.result_files import FrozenRecordBase
 from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
 
-CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # usually it holds a few matches of a few megabytes
+CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # a journal usually holds only a few matches of a few megabytes
 
 
 class JournalHeader(FrozenRecordBase):
@@ -46,7 +46,10 @@ class ChunkJournal:
     """A ChunkStore (series.py) in a file; the `with` block locks it against other processes."""
 
     def __init__(self, path: Path, job: bytes, now: datetime) -> None:
-        """`job` identifies the job: chunks of other jobs are ignored. `now` becomes `begun_at` if the job is new."""
+        """Describe the journal; `with` opens it.
+
+        `job` identifies the job, so that the chunks of other jobs are ignored. `now` is the start time of a new job.
+        """
         self._path = path
         self._job = job
         self._header = JournalHeader(begun_at=now)
@@ -54,7 +57,10 @@ class ChunkJournal:
         self._file = -1
 
     def __enter__(self) -> Self:
-        """Lock and read the file and cut off invalid lines; StorageError if the disk fails or the file is in use."""
+        """Lock and read the file and cut off invalid lines.
+
+        Raises StorageError if the disk fails or the file is in use.
+        """
         make_folder(self._path.parent)
         with self._wrap_os_errors():
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
@@ -81,7 +87,7 @@ class ChunkJournal:
         return sum(len(games) for games in self._chunks.values())
 
     def load(self, series: str, first: int) -> Sequence[MatchGameRecord]:
-        """The games of a chunk; empty if it is not stored."""
+        """Return the games of a chunk. The result is empty if it is not stored."""
         return self._chunks.get((series, first), ())
 
     def save(self, series: str, first: int, games: Sequence[MatchGameRecord]) -> None:
@@ -98,14 +104,15 @@ class ChunkJournal:
 
     def _load_and_drop_bad_tail(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)
-        headers = [self._parse_line(line, JournalHeader) for line in lines[:1]]
-        if not headers or headers[0] is None:
+        header = self._parse_line(lines[0], JournalHeader) if lines else None
+        if header is None:
             with self._wrap_os_errors():
                 os.ftruncate(self._file, 0)
             self._append_line(self._header)
             fsync_folder(self._path.parent)
             return
-        self._header = headers[0]
+
+        self._header = header
         size_bytes = len(lines[0])
         for line in lines[1:]:
             chunk = self._parse_line(line, ChunkLine)
@@ -117,7 +124,7 @@ class ChunkJournal:
             os.ftruncate(self._file, size_bytes)
 
     def _parse_line(self, line: bytes, kind: type[Line]) -> Line | None:
-        """Parse a line; None if it is incomplete, damaged or from another job."""
+        """Parse a line. Return None if it is incomplete, damaged or from another job."""
         digest, _, content = line.partition(b" ")
         if not line.endswith(b"\n") or digest != self._line_digest(content[:-1]):
             return None
@@ -129,9 +136,10 @@ class ChunkJournal:
     def _append_line(self, line: FrozenRecordBase) -> None:
         content = line.model_dump_json().encode()
         with self._wrap_os_errors():
-            left = memoryview(self._line_digest(content) + b" " + content + b"\n")
-            while left:
-                left = left[os.write(self._file, left) :]
+            remainder = memoryview(self._line_digest(content) + b" " + content + b"\n")
+            while remainder:
+                bytes_written = os.write(self._file, remainder)
+                remainder = remainder[bytes_written:]
             fsync_file(self._file)
 
     def _line_digest(self, content: bytes) -> bytes:

@@ -18,7 +18,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 UNRATED_FILE = "unrated.txt"
-UNRATED_FORMAT = "ringrift.unrated/1"  # first line, after "# ", which earlier releases read as an unknown match name
+# The file's first line is "# " and this name. Earlier releases take that line for an unknown match.
+UNRATED_FORMAT = "ringrift.unrated/1"
 UNRATED_BYTES_MAX = 1 << 24
 MATCH_BYTES_MAX = 1 << 28
 STEM = re.compile(f"[0-9a-f]{{{result_files.STEM_DIGITS}}}")  # how matches are named
@@ -29,9 +30,9 @@ class MatchAgent(result_files.FrozenRecordBase):
     """An agent that played. Its digest, simulations and search identify it; the other fields are labels."""
 
     name: result_files.Label
-    sha256: result_files.Digest  # of the net's file; for players without a net, a digest of what they do
+    sha256: result_files.Digest  # digest of the net's file or, for a player without a net, of its behaviour
     sims: Annotated[int, Field(ge=0, le=100_000)] | None  # 0: the policy alone; None: plays without a search
-    version: int | None = None  # of a net
+    version: int | None = None  # the net's version number; None without a net
     evaluations: Annotated[int, Field(ge=0)] | None = None  # positions evaluated by nets in selfplay until it was made
     search: result_files.SearchVersion = 1  # also 1 without a search
     options: Annotated[tuple[SearchOption, ...], Field(max_length=32, exclude_if=lambda options: not options)] = ()
@@ -44,7 +45,7 @@ class MatchAgent(result_files.FrozenRecordBase):
         return ":".join([self.sha256[: result_files.STEM_DIGITS], sims, *version, *self.options])
 
     def uses_default_search(self, search: int) -> bool:
-        """Whether any search that it makes has this version, with default settings."""
+        """Whether the agent uses this search version with default settings, or does not search at all."""
         return self.search == (search if self.sims else 1) and not self.options
 
 
@@ -120,33 +121,40 @@ def count_blocks_by_wins(winners: Sequence[int], players: int, player: int) -> l
 
 
 def write_match(folder: Path, match: StoredMatch) -> Path:
-    """Write a match, complete or not at all; return its path."""
+    """Write a match, complete or not at all. Return its path."""
     return result_files.write_named_by_digest(folder, match)
 
 
 def read_match(path: Path) -> StoredMatch:
-    """Read a match; StorageError if it is damaged, was played by other rules, or is not a match."""
+    """Read a match. Raises StorageError if it is damaged, was played by other rules, or is not a match."""
     return result_files.read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
 def read_rating_exclusions(folder: Path) -> dict[str, str]:
-    """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
+    """Return the reason why each excluded match does not count for ratings, by the match's name.
+
+    Raises StorageError if the list exists but cannot be read.
+    """
     path = folder / UNRATED_FILE
     lines = read_bounded(path, UNRATED_BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
     if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {UNRATED_FORMAT}":
         raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
-    return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
+    entries = (line.partition(" ") for line in lines)
+    return {stem: reason for stem, _, reason in entries if stem != "#"}
 
 
 def write_rating_exclusions(folder: Path, unrated: Mapping[str, str]) -> None:
-    """Replace the list of unrated matches; StorageError if it cannot be written."""
+    """Replace the list of unrated matches. Raises StorageError if it cannot be written."""
     make_folder(folder)
     entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
     write_atomic(folder / UNRATED_FILE, f"# {UNRATED_FORMAT}\n{entries}".encode())
 
 
 def list_rated_files(folder: Path) -> list[Path]:
-    """The match files of a folder that count for ratings, sorted by name; StorageError if it cannot be listed."""
+    """Return the match files of a folder that count for ratings, sorted by name.
+
+    Raises StorageError if it cannot be listed.
+    """
     try:
         paths = sorted(path for path in folder.iterdir() if path.suffix == ".json" and STEM.fullmatch(path.stem))
     except OSError as error:
@@ -156,5 +164,8 @@ def list_rated_files(folder: Path) -> list[Path]:
 
 
 def read_rated_matches(folder: Path) -> Iterator[StoredMatch]:
-    """Read the matches of a folder that count for ratings, sorted by name; StorageError at the first damaged one."""
+    """Read the matches of a folder that count for ratings, sorted by name.
+
+    Raises StorageError at the first damaged one.
+    """
     yield from map(read_match, list_rated_files(folder))

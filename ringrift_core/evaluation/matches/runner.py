@@ -85,20 +85,24 @@ def play_match(
 
     Each player brings its own random generator. The same player object may appear more than once; it then decides for
     all its seats in one call. `beat` is called after each lockstep decision; an exception from it ends the match.
-    `watch` records the first game of each batch. InvalidArgumentError for a wrong number of players or no openings;
-    RulesError if a player chooses an illegal decision.
+    `watch` records the first game of each batch.
+
+    Raises InvalidArgumentError if the number of players is wrong or there are no openings, and RulesError if a player
+    chooses an illegal decision.
     """
     seats = ConfigKey.parse(str(key)).players
     if len(players) != seats:
         raise InvalidArgumentError(f"{key} needs {seats} players, not {len(players)}")
     if not openings:
         raise InvalidArgumentError("a match needs at least one game")
+
     games: list[MatchGameRecord] = []
-    for first in range(0, len(openings), GAMES_AT_ONCE // seats):
-        running = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)
-        while running.step():
+    blocks_at_once = GAMES_AT_ONCE // seats
+    for first in range(0, len(openings), blocks_at_once):
+        match = MatchInProgress(str(key), players, openings[first : first + blocks_at_once], watch)
+        while match.step():
             beat()
-        games += running.finished_games()
+        games += match.finished_games()
     return MatchResult(str(key), tuple(player.name for player in players), tuple(games))
 
 
@@ -137,23 +141,28 @@ class MatchInProgress:
         self._rotations = np.tile(np.arange(seats), len(openings))
         self._batch = GameBatch.start(key, len(self._openings))
         self._decisions = play_openings(self._batch, self._openings)
+
         self._watch = watch  # None once the first game has ended
-        self._choices = list(openings[0].choices)  # of the first game, without forced decisions
+        self._choices = list(openings[0].choices)  # the first game's choices, which the recorder reads
         if watch is not None:
             watch.begin(range(seats), self._choices)
 
     def step(self) -> bool:
-        """Make one decision in every unfinished game; return False once all games are over."""
+        """Make one decision in every unfinished game. Return False once all games are over."""
         active = self._play_forced()
         if not len(active):
             return False
+
+        # Find who decides in each game: seat to move -> agent on that seat -> player in this rotation.
         mover = self._batch.mover[active].astype(np.int64)
         agents = self._batch.agent_of_seat[active, mover - 1].astype(np.int64)
         players = (agents - 1 + self._rotations[active]) % len(self._players)
         deciders = np.array(self._deciders)[players]
+
+        # Each player decides for all its games in one call.
         turns = [(self._players[decider], active[deciders == decider]) for decider in np.unique(deciders)]
-        for (player, rows), chosen in zip(turns, self._choose_decisions(turns), strict=True):
-            self._apply_decisions(player, rows, chosen)
+        for (player, rows), decisions in zip(turns, self._choose_decisions(turns), strict=True):
+            self._apply_decisions(player, rows, decisions)
         return True
 
     def finished_games(self) -> list[MatchGameRecord]:
@@ -168,11 +177,12 @@ class MatchInProgress:
         ]
 
     def _play_forced(self) -> IntArray:
-        """Play all forced decisions; return the rows of the games that are not over."""
+        """Play all forced decisions. Return the rows of the games that are not over."""
         active = np.flatnonzero(~self._batch.over)
         forced = self._batch.advance(active)
         for i, row in enumerate(active):
             self._decisions[row] += forced[i].tolist()
+
         if self._watch is not None and self._batch.over[0]:
             winner = int(self._batch.agent_of_seat[0, self._batch.winner[0] - 1])
             self._watch.finish_game(winner=winner, reason=self._batch.reasons()[0], plies=int(self._batch.plies[0]))
@@ -180,7 +190,10 @@ class MatchInProgress:
         return active[~self._batch.over[active]]
 
     def _choose_decisions(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
-        """Each player's decisions in its games. Of two nets on a GPU, one searches while the other is evaluated."""
+        """Ask each player for the decisions in its games.
+
+        Two nets on a GPU run in two threads, so that one searches while the other's positions are evaluated.
+        """
         match turns:
             case [(SearchPlayer() as one, rows), (SearchPlayer() as two, rows_two)] if one.can_run_concurrently(two):
                 pending = _second_thread.submit(two.choose, self._batch, rows_two)
@@ -190,16 +203,17 @@ class MatchInProgress:
                     wait([pending])
         return [player.choose(self._batch, rows) for player, rows in turns]
 
-    def _apply_decisions(self, player: Player, rows: IntArray, chosen: IntArray) -> None:
+    def _apply_decisions(self, player: Player, rows: IntArray, decisions: IntArray) -> None:
         try:
-            self._batch.apply(chosen, rows)
+            self._batch.apply(decisions, rows)
         except RulesError as error:
             raise RulesError(f"{player.name} chose an illegal move: {error}") from error
+
         if self._watch is not None and rows[0] == 0:
             if isinstance(player, SearchPlayer) and player.last_summary is not None:
                 self._watch.record_search(player.last_summary)
-            self._choices.append(int(chosen[0]))
-        for row, decision in zip(rows, chosen, strict=True):
+            self._choices.append(int(decisions[0]))
+        for row, decision in zip(rows, decisions, strict=True):
             self._decisions[row].append(int(decision))
 
 
@@ -211,9 +225,10 @@ def game_endings(batch: GameBatch, rotations: Sequence[int]) -> list[MatchGameEn
     agents = batch.agent_of_seat
     plies = batch.plies
     players = batch.variant.players
+
     endings = []
     for row, rotation in enumerate(rotations):
-        seated = [(int(agent) - 1 + rotation) % players for agent in agents[row]]
-        ranks = tuple(int(seat_ranks[row, seated.index(player)]) for player in range(players))
-        endings.append(MatchGameEnding(seated[int(winners[row]) - 1], ranks, reasons[row], int(plies[row])))
+        player_by_seat = [(int(agent) - 1 + rotation) % players for agent in agents[row]]
+        ranks = tuple(int(seat_ranks[row, player_by_seat.index(player)]) for player in range(players))
+        endings.append(MatchGameEnding(player_by_seat[int(winners[row]) - 1], ranks, reasons[row], int(plies[row])))
     return endings

@@ -23,14 +23,14 @@ from ringrift_core.play.recorder import GameRecorder
 from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.factory import Agent
 
-GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 games, not 32
+GPU_CHUNKS = 8  # chunks played at once on a GPU, so that each of two nets searches 256 games instead of 32
 
 
 class ChunkStore(Protocol):
     """Stores the games of finished chunks, by the name of the series and the number of the chunk's first block."""
 
     def load(self, series: str, first: int) -> Sequence[MatchGameRecord]:
-        """The games of the chunk that starts at block `first`; empty if it is not stored."""
+        """Return the games of the chunk that starts at block `first`. The result is empty if it is not stored."""
 
     def save(self, series: str, first: int, games: Sequence[MatchGameRecord]) -> None:
         """Store the games of the finished chunk that starts at block `first`."""
@@ -67,7 +67,7 @@ class MatchSeries:
     """The agents, openings and seed of a series; its finished chunks are stored under `name`."""
 
     name: str
-    one: Agent
+    one: Agent  # takes one seat
     other: Agent  # takes all other seats
     book: OpeningBook
     openings: tuple[Opening, ...]  # one block each
@@ -85,28 +85,33 @@ class MatchSeries:
         return GPU_CHUNKS if self.one.evaluator is not None and self.one.evaluator.on_gpu else 1
 
     def play(self, first: int, last: int) -> list[MatchGameRecord]:
-        """The games of the chunk with the blocks first .. last - 1; plays it unless it is stored."""
+        """Return the games of the blocks first .. last - 1. Play and store them, unless they are stored already."""
         openings = self.openings[first:last]
-        if known := self.stored_games(first, last):
-            return known
-        mine, theirs = map(np.random.default_rng, np.random.SeedSequence([*self.seed, first]).spawn(2))
-        players = [self.one.player(mine), *[self.other.player(theirs)] * (self.book.key.players - 1)]
+        if stored_games := self.stored_games(first, last):
+            return stored_games
+
+        agent_rng, opponent_rng = map(np.random.default_rng, np.random.SeedSequence([*self.seed, first]).spawn(2))
+        players = [self.one.player(agent_rng), *[self.other.player(opponent_rng)] * (self.book.key.players - 1)]
         if self.watch.games is not None:
             self.watch.games.players = [SeatInfo(**dict(agent)) for agent in self.identities]
+
         games = play_match(self.book.key, players, openings, self.watch.beat, self.watch.games).games
         self.watch.store.save(self.name, first, games)
         return list(games)
 
     def stored_games(self, first: int, last: int) -> list[MatchGameRecord]:
-        """The stored games of the blocks first .. last - 1; empty unless all of them are stored."""
-        known = self.watch.store.load(self.name, first)
-        return list(known) if is_complete_chunk(known, self.openings[first:last], self.book.key.players) else []
+        """Return the stored games of the blocks first .. last - 1.
+
+        The result is empty unless all of them are stored.
+        """
+        games = self.watch.store.load(self.name, first)
+        return list(games) if is_complete_chunk(games, self.openings[first:last], self.book.key.players) else []
 
     def play_all(self, chunk_games: int) -> list[MatchGameRecord]:
-        """Play all openings, each in every seating, in chunks of about `chunk_games` games; return the games."""
+        """Play all openings, each in every seating, in chunks of about `chunk_games` games. Return the games."""
         size = self.chunks_at_once * max(1, chunk_games // self.book.key.players)
-        firsts = range(0, len(self.openings), size)
-        return [game for first in firsts for game in self.play(first, min(first + size, len(self.openings)))]
+        chunk_starts = range(0, len(self.openings), size)
+        return [game for first in chunk_starts for game in self.play(first, min(first + size, len(self.openings)))]
 
     def result(self, games: Sequence[MatchGameRecord]) -> MatchResult:
         """The result of the games played so far."""
@@ -119,5 +124,5 @@ class MatchSeries:
 
 def is_complete_chunk(games: Sequence[MatchGameRecord | StoredGame], openings: Sequence[Opening], players: int) -> bool:
     """Whether the games are exactly those of a chunk: each opening in every rotation, in order."""
-    places = [(opening.number, rotation) for opening in openings for rotation in range(players)]
-    return [(game.opening, game.rotation) for game in games] == places
+    expected = [(opening.number, rotation) for opening in openings for rotation in range(players)]
+    return [(game.opening, game.rotation) for game in games] == expected

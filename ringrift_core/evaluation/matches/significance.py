@@ -27,7 +27,7 @@ BlockCounts = Sequence[int]  # [k]: the number of openings from which the varian
 
 @dataclass(frozen=True, slots=True)
 class EloComparison:
-    """A variant's Elo difference to the base, and its interval; None where the games set no limit."""
+    """A variant's Elo difference to the base, with its interval. A value that would be infinite is None."""
 
     verdict: Literal["better", "worse", "undecided"]
     games: int
@@ -71,17 +71,23 @@ def compare_across_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> Elo
     players = len(seeds[0]) - 1
     shares = [count_wins(counts) / games for counts in seeds]
     mean = fmean(shares)
+
+    # The design effect is the variance between seeds, relative to that of independent games.
     effect = max(1.0, variance(shares) * games / (mean * (1 - mean))) if 0 < mean < 1 else players
     interval = wilson_interval(mean, len(seeds) * games / effect, len(seeds) - 1, _bonferroni_confidence(variants))
     return _build_comparison(seeds, *interval)
 
 
 def min_detectable_elo(games: int, players: int, variants: int = 1, seeds: int | None = None) -> float:
-    """The smallest true difference that gets a verdict with probability POWER; `games` is the total of one variant."""
-    squared_error = ELO_PER_UNIT**2 * players**2 / (players - 1) / games + (SEED_ELO**2 / seeds if seeds else 0.0)
+    """Return the smallest Elo difference that is detected with probability POWER, given `games` per variant."""
+    # Between equal players, a game is won with p = 1 / players, and the log odds have the variance 1 / (n p (1 - p)).
+    games_variance = ELO_PER_UNIT**2 * players**2 / (players - 1) / games
+    seeds_variance = SEED_ELO**2 / seeds if seeds else 0.0
+
+    # The difference must exceed the critical value by the quantile of the power, both in standard errors.
     freedom = max(1, (seeds or games // players) - 1)
     quantiles = student_quantile((1 + _bonferroni_confidence(variants)) / 2, freedom) + student_quantile(POWER, freedom)
-    return quantiles * sqrt(squared_error)
+    return quantiles * sqrt(games_variance + seeds_variance)
 
 
 def count_games(counts: BlockCounts) -> int:
@@ -106,8 +112,13 @@ def _build_comparison(matches: Sequence[BlockCounts], low: float, high: float) -
     def to_elo(share: float) -> float | None:
         return round(win_rate_to_elo(share, players), 1) if SHARE_MIN < share < 1 - SHARE_MIN else None
 
+    verdict: Literal["better", "worse", "undecided"] = "undecided"
+    if low > 1 / players:
+        verdict = "better"
+    elif high < 1 / players:
+        verdict = "worse"
     return EloComparison(
-        verdict="better" if low > 1 / players else "worse" if high < 1 / players else "undecided",
+        verdict=verdict,
         games=games,
         wins=wins,
         elo=to_elo(wins / games),

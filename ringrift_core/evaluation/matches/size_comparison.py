@@ -29,13 +29,14 @@ from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.search_player import SearchPlayer
 
-TIMED_GAMES = 128  # searched at once while a CPU is timed, unless a net's batch is larger
-TIMED_DECISIONS = 6  # of each player; the first does not count
-TIMED_BATCHES = 12  # of each size on a GPU; the fastest counts, because other work can only slow a batch down
+TIMED_GAMES = 128  # games searched at once while a CPU is timed, unless a net's batch is larger
+TIMED_DECISIONS = 6  # decisions timed per player; the first does not count
+TIMED_BATCHES = 12  # batches timed per size on a GPU; the fastest counts, since other work only slows them
 COST_RATIO_MAX = 16  # bounds time and memory after a disturbed measurement; neighbouring sizes differ by less
 STAGES = (0.25, 0.5, 1.0)  # shares of the games after which a contest may end
 EARLY_WIN_Z = 3.0  # Haybittle-Peto boundary: so strict that the final test keeps its level
-SHORT_GAMES, SHORT_SIMS = 200, 16  # of a match at equal simulations
+SHORT_GAMES = 200  # length of the match at equal simulations
+SHORT_SIMS = 16  # simulations per decision in that match
 
 logger = logging.getLogger(__name__)
 
@@ -134,7 +135,7 @@ def is_weaker_at_equal_sims(
 
 
 def _create_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], seed: int) -> list[SearchPlayer]:
-    """The first of two nets, each with its simulations, and the second for all other seats."""
+    """Create one player per seat from two (net, simulations) pairs. The second fills all seats but the first."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
     first, second = (SearchPlayer(f"{net.name}:{sims}", net.evaluator, sims, next(rngs)) for net, sims in sides)
     return [first] + [second] * (key.players - 1)
@@ -190,7 +191,7 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
 
 
 def _build_timing_calls(evaluator: NetEvaluator) -> tuple[int, list[Callable[[], object]]]:
-    """The difference in positions between these two batches, and a call that evaluates each."""
+    """Return how many more positions a double batch has than a full one, and a call that evaluates each."""
     unsplit = copy(evaluator)  # shares the net on the GPU
     unsplit.batch = 2 * evaluator.batch
     double = random_positions(evaluator.net, unsplit.batch)

@@ -56,14 +56,14 @@ class TournamentSpec:
 def play_tournament(
     tournament: TournamentSpec, folder: Path, now: Callable[[], datetime], report: Callable[[str], None]
 ) -> int:
-    """Play the games that the folder lacks and store them there; return the number of games played."""
+    """Play the games that the folder lacks and store them there. Return the number of games played."""
     openings, book = choose_openings(tournament.key, tournament.games, tournament.seed, tournament.book_version)
     make_writable_folder(folder)
-    have = _find_played_openings(tournament, folder, book)
+    played_openings = _find_played_openings(tournament, folder, book)
     games = 0
     for number, pairing in enumerate(tournament.pairings, start=1):
-        done = have.get(tuple(agent.identity.id for agent in pairing), set())
-        missing = [opening for opening in openings if opening.number not in done]
+        played_numbers = played_openings.get(tuple(agent.identity.id for agent in pairing), set())
+        missing = [opening for opening in openings if opening.number not in played_numbers]
         names = " against ".join(agent.identity.name for agent in pairing[:2])
         if missing:
             match = _play_pairing(tournament, pairing, missing, book, now)
@@ -75,13 +75,17 @@ def play_tournament(
 
 def _find_played_openings(tournament: TournamentSpec, folder: Path, book: OpeningBook | None) -> PlayedOpenings:
     """Find the openings that the folder already holds, played with this tournament's seed and book."""
-    found: PlayedOpenings = {}
+    played_openings: PlayedOpenings = {}
     for match in read_rated_matches(folder):
-        own = (match.config_key, match.purpose, match.seed) == (str(tournament.key), PURPOSE, tournament.seed)
-        if own and match.book == (book.record if book else None):
-            numbers = found.setdefault(tuple(agent.id for agent in match.agents), set())
+        is_same_tournament = (match.config_key, match.purpose, match.seed) == (
+            str(tournament.key),
+            PURPOSE,
+            tournament.seed,
+        )
+        if is_same_tournament and match.book == (book.record if book else None):
+            numbers = played_openings.setdefault(tuple(agent.id for agent in match.agents), set())
             numbers.update(game.opening for game in match.games)
-    return found
+    return played_openings
 
 
 def _play_pairing(

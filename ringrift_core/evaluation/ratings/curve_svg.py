@@ -22,9 +22,10 @@ from ringrift_core.evaluation.result_files import replace_unprintable
 
 TICK_STEPS_MAX = 7  # maximum number of steps between ticks
 DECADES_MIN = 1.5  # positive values that span at least this many powers of ten get a logarithmic axis
-MANY_DECADES = 3
+MANY_DECADES = 3  # from this many decades on, only powers of ten get a tick
 WIDTH_PX = 960.0
-LEFT_PX, RIGHT_PX = 108.0, 826.0  # edges of the panels; the names of the lines are to the right
+LEFT_PX = 108.0  # left edge of the panels
+RIGHT_PX = 826.0  # right edge of the panels; the names of the lines are beyond it
 SHARES_PX = (112.0, 372.0)  # top and bottom of the upper panel
 STRIP_PX = 392.0  # first line of the strip
 LINE_PX = 16.0
@@ -33,7 +34,7 @@ INSET_PX = 14.0  # between the edge of a panel and its first and last point
 DODGE_PX = 3.5  # sideways shift, so that bars of the same net do not cover each other
 LETTER_PX = 6.3  # approximate width of a letter of small text
 NAME_MAX = 60
-CLASSES = ("random", "heuristic")  # by reference player
+CLASSES = ("random", "heuristic")  # CSS class of each reference player
 FONT = "font-family='Inter, Segoe UI, Helvetica, Arial, sans-serif'"
 # hues that stay apart for colour-blind eyes, on paper and on a dark page; the marks differ in shape too
 STYLE = """<style>
@@ -49,11 +50,11 @@ STYLE = """<style>
 class AxisScale:
     """Maps values to px, linearly or by log(1 + value / knee), which also has a place for 0."""
 
-    low: float  # of the values shown
+    low: float  # the lowest value shown
     high: float
     start: float  # px
     end: float  # px
-    knee: float = 0.0  # 0: linear; else the least positive value, below which the axis is nearly linear
+    knee: float = 0.0  # 0 for a linear axis; otherwise the axis is nearly linear below this value
 
     def to_px(self, value: float) -> float:
         """Position of a value, px."""
@@ -68,8 +69,10 @@ class AxisScale:
         decades = log10(self.high / self.knee)
         steps = (1,) if decades >= MANY_DECADES else (1, 2, 5)
         powers = range(floor(log10(self.knee)), ceil(log10(self.high)) + 1)
-        found = [0.0, *(float(step * 10**power) for power in powers for step in steps)]
-        return [value for value in found if self.low <= value <= self.high and (value == 0 or value >= self.knee / 2)]
+        candidates = [0.0, *(float(step * 10**power) for power in powers for step in steps)]
+        return [
+            value for value in candidates if self.low <= value <= self.high and (value == 0 or value >= self.knee / 2)
+        ]
 
     def _log_transform(self, value: float) -> float:
         return log10(1 + value / self.knee) if self.knee else value
@@ -100,7 +103,10 @@ def render_curve_svg(curve: LearningCurve) -> str:
 
 
 def axis_from_zero(values: Sequence[float], start: float, end: float) -> AxisScale:
-    """An axis for values >= 0, logarithmic if they span decades; it includes 0 if it is linear or if a value is 0."""
+    """Build an axis for values >= 0, logarithmic if they span decades.
+
+    The axis includes 0 if it is linear or if one of the values is 0.
+    """
     positive = [value for value in values if value > 0]
     high = max(positive, default=1.0)
     knee = min(positive, default=1.0)
@@ -113,25 +119,25 @@ def padded_axis(values: Sequence[float], start: float, end: float, padding: floa
     """A linear axis with `padding` (a share of the range of values) below the least and above the greatest value."""
     low = min(values)
     high = max(values)
-    spare = (high - low) * padding or 1.0
-    return AxisScale(low - spare, high + spare, start, end)
+    margin = (high - low) * padding or 1.0
+    return AxisScale(low - margin, high + margin, start, end)
 
 
 def nice_tick_values(low: float, high: float) -> list[float]:
-    """Multiples of 1, 2 or 5 times a power of ten between the two."""
-    rough = (high - low) / TICK_STEPS_MAX
-    power = 10 ** floor(log10(rough))
-    step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= rough)
+    """Return round tick values from `low` to `high`, spaced by 1, 2 or 5 times a power of ten."""
+    step_min = (high - low) / TICK_STEPS_MAX
+    power = 10 ** floor(log10(step_min))
+    step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= step_min)
     return [number * step for number in range(ceil(low / step), floor(high / step) + 1)]
 
 
 def spread_label_positions(positions: Sequence[float], gap: float) -> list[float]:
     """Increase positions where needed, so that neighbours are at least `gap` apart; their order stays the same."""
     order = sorted(range(len(positions)), key=positions.__getitem__)
-    moved = list(positions)
+    new_positions = list(positions)
     for before, after in pairwise(order):
-        moved[after] = max(moved[after], moved[before] + gap)
-    return moved
+        new_positions[after] = max(new_positions[after], new_positions[before] + gap)
+    return new_positions
 
 
 def format_compact(value: float) -> str:
@@ -162,8 +168,8 @@ def _draw_legend(curve: LearningCurve) -> list[str]:
     x = LEFT_PX
     for number in _played_reference_indices(curve):
         games = [share.games for point in curve.points if (share := point.shares[number])]
-        many = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
-        label = f"against {REFERENCES[number].name}, {many} games per net"
+        count_text = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
+        label = f"against {REFERENCES[number].name}, {count_text} games per net"
         mark = _draw_marker(CLASSES[number], x + 6, 86, hollow=False)
         parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _svg_text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
@@ -180,6 +186,8 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     parts = _draw_panel_frame(SHARES_PX, "share of first places")
     for tick in (0.0, 0.2, 0.4, 0.6, 0.8, 1.0):
         parts.append(_draw_gridline(y_scale.to_px(tick), f"{tick:.0%}"))
+
+    # The thresholds of the gate.
     for number in _played_reference_indices(curve):
         threshold = curve.thresholds[number]
         y = y_scale.to_px(threshold)
@@ -188,9 +196,11 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
             f"stroke='currentColor' stroke-width='1.4' stroke-dasharray='5 4' opacity='.75'/>"
             f"{_svg_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
         )
+
+    # One line of win rates for each reference player.
     for number in _played_reference_indices(curve):
         dodge = DODGE_PX * (2 * number - 1)
-        met = [(point, share) for point in curve.points if (share := point.shares[number])]
+        results = [(point, share) for point in curve.points if (share := point.shares[number])]
         marks = [
             _draw_error_bar(
                 CLASSES[number],
@@ -200,9 +210,9 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
                 pale=False,
                 title=_win_rate_tooltip(point, number, share),
             )
-            for point, share in met
+            for point, share in results
         ]
-        line = _draw_polyline((x_scale.to_px(point.x) + dodge, y_scale.to_px(share.value)) for point, share in met)
+        line = _draw_polyline((x_scale.to_px(point.x) + dodge, y_scale.to_px(share.value)) for point, share in results)
         parts.append(f"<g class='{CLASSES[number]}'>{line}{''.join(marks)}</g>")
     return parts
 
@@ -214,15 +224,20 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     y_scale = padded_axis([*levels, *ends], bottom, top, 0.06)
     parts = _draw_panel_frame(ELO_PX, "Elo")
     parts += [_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()]
+
+    # A horizontal line at the Elo of each reference player.
     labels = spread_label_positions([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
     for (name, elo), label in zip(curve.baselines, labels, strict=True):
-        css = next(own for own, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name)
+        css = next(
+            css_class for css_class, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name
+        )
         y = y_scale.to_px(elo)
         parts.append(
             f"<g class='{css}'><line class='level' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' opacity='.75'/>"
             f"{_svg_text(RIGHT_PX + 8, label + 4, f'{name} {elo:.0f}', 'own')}</g>"
         )
+
     marks = [
         _draw_error_bar(
             "elo",
@@ -239,21 +254,24 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
 
 
 def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
-    """Version and number of games below each net; if space is short, the last and the first net have priority."""
+    """Draw the version and number of games below each net. If space is short, the last and first come first."""
     points = curve.points
     rows = [("net", [f"v{point.agent.version}" for point in points], "ink")]
     for number in _played_reference_indices(curve):
         games = [f"{share.games:,}" if (share := point.shares[number]) else "" for point in points]
         rows.append((f"games, {CLASSES[number]}", games, CLASSES[number]))
     rows.append(("games, all", [f"{point.games:,}" for point in points], "faint"))
+
     places = [x_scale.to_px(point.x) for point in points]
     parts = []
     for line, (label, labels, css) in enumerate(rows):
         y = STRIP_PX + LINE_PX * line
-        own = "own" if css in CLASSES else css
-        shown = _labels_that_fit(places, [LETTER_PX * len(text) for text in labels])
-        numbers = [_svg_text(places[point], y, labels[point], own, anchor="middle", size=11) for point in shown]
-        heading = _svg_text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
+        text_css = "own" if css in CLASSES else css
+        visible_points = _labels_that_fit(places, [LETTER_PX * len(text) for text in labels])
+        numbers = [
+            _svg_text(places[point], y, labels[point], text_css, anchor="middle", size=11) for point in visible_points
+        ]
+        heading = _svg_text(LEFT_PX - 8, y, label, text_css, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
     return parts
 
@@ -265,12 +283,12 @@ def _played_reference_indices(curve: LearningCurve) -> list[int]:
 def _labels_that_fit(middles: Sequence[float], widths: Sequence[float]) -> list[int]:
     """Indices of the labels that fit side by side; the last and the first have priority, then those on the left."""
     order = [len(middles) - 1, *range(len(middles) - 1)]
-    taken: list[int] = []
+    indices: list[int] = []
     for number in order:
-        free = all(abs(middles[number] - middles[k]) >= (widths[number] + widths[k]) / 2 + 4 for k in taken)
-        if widths[number] and free:
-            taken.append(number)
-    return sorted(taken)
+        has_room = all(abs(middles[number] - middles[k]) >= (widths[number] + widths[k]) / 2 + 4 for k in indices)
+        if widths[number] and has_room:
+            indices.append(number)
+    return sorted(indices)
 
 
 def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
@@ -278,6 +296,7 @@ def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     ticks = [tick for tick in x_scale.ticks() if curve.axis is CurveXAxis.EVALUATIONS or tick == int(tick)]
     labels = [format_compact(tick) if curve.axis is CurveXAxis.EVALUATIONS else f"{tick:.0f}" for tick in ticks]
     places = [x_scale.to_px(tick) for tick in ticks]
+
     parts = []
     for number in _labels_that_fit(places, [LETTER_PX * len(label) + 8 for label in labels]):
         x = places[number]
@@ -320,11 +339,11 @@ def _draw_gridline(y: float, label: str) -> str:
 
 
 def _draw_error_bar(css: str, x: float, heights: Iterable[float], *, hollow: bool, pale: bool, title: str) -> str:
-    """A point at the first of three heights (px) with an error bar between the others."""
+    """Draw a point with an error bar. `heights` has the y of the point, the low end and the high end, in px."""
     y, low, high = heights
-    faded = " opacity='.5'" if pale else ""
+    opacity = " opacity='.5'" if pale else ""
     return (
-        f"<g{faded}><title>{title}</title><path class='bar' d='M{x:.1f} {low:.1f}V{high:.1f}"
+        f"<g{opacity}><title>{title}</title><path class='bar' d='M{x:.1f} {low:.1f}V{high:.1f}"
         f"M{x - 3:.1f} {low:.1f}H{x + 3:.1f}M{x - 3:.1f} {high:.1f}H{x + 3:.1f}' stroke='currentColor' "
         f"stroke-width='1.3' fill='none'/>{_draw_marker(css, x, y, hollow=hollow)}</g>"
     )
@@ -362,5 +381,5 @@ def _svg_text(
     """A line of text; with the class `own` it takes the colour of its group."""
     colour = "fill='currentColor'" if css == "own" else f"class='{css}'"
     bold = "" if weight is None else f" font-weight='{weight}'"
-    side = "" if anchor == "start" else f" text-anchor='{anchor}'"
-    return f"<text x='{x:.1f}' y='{y:.1f}' font-size='{size}'{bold}{side} {colour}>{text}</text>"
+    alignment = "" if anchor == "start" else f" text-anchor='{anchor}'"
+    return f"<text x='{x:.1f}' y='{y:.1f}' font-size='{size}'{bold}{alignment} {colour}>{text}</text>"

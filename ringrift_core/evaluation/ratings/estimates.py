@@ -8,7 +8,8 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
-EloScale = Literal["ladder", "old"]  # old: a cluster's joint fit of its own matches, comparable with nothing else
+# "old" is a cluster's joint fit of its own matches, which is not comparable with any other rating.
+EloScale = Literal["ladder", "old"]
 EloBound = Literal["lower", "upper"]
 ExpertName = Annotated[str, Field(pattern="^expert-v[0-9]{1,3}$")]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -22,7 +23,7 @@ class EloEstimate(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
     elo: Annotated[float, Field(ge=-ELO_MAX, le=ELO_MAX)]
-    margin: Annotated[float, Field(ge=0, le=ELO_MAX)]  # half the 95 % interval, with the errors of the opponents
+    margin: Annotated[float, Field(ge=0, le=ELO_MAX)]  # half the 95 % interval, including the opponents' errors
     bound: EloBound | None = None  # the games were one-sided: the true Elo may be far above a lower bound
 
 
@@ -52,7 +53,7 @@ class BundledNetResult(BaseModel):
 
     @property
     def summary(self) -> str:
-        """The predicate of a sentence about the net."""
+        """The result as a phrase that follows the net's name: "wins 62 % against the bundled net (...)"."""
         details = f"{100 * self.low:.0f}-{100 * self.high:.0f} %, {self.games} games"
         if self.even_share < 1 / 2:
             details += f"; an equal net wins {100 * self.even_share:.0f} %"

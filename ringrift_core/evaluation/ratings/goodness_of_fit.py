@@ -15,7 +15,8 @@ from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.ratings.joint_fit import FittedRatings
 from ringrift_core.evaluation.ratings.plackett_luce import FloatArray, IndexArray
 
-EXPECTED_MIN = 5.0  # expected wins of each agent in a lineup; with fewer its residual has no chi-square distribution
+# A lineup is tested only if each agent expects this many wins. With fewer, its residual is not chi-square distributed.
+EXPECTED_MIN = 5.0
 FREEDOM_MIN = 0.5  # with fewer degrees of freedom the fit would explain any result
 NOBODY = -1  # marks an empty cell of a lineup
 
@@ -29,7 +30,7 @@ class GoodnessOfFit:
     p_value: float | None  # None: too few games for a test
     worst: tuple[str, ...]  # agents of the lineup with the least probable residual; empty where p_value is None
     triads: int  # cycles of three agents, each of which beats the next
-    sure_triads: int  # those in which each of the three is ahead with 95 % confidence
+    sure_triads: int  # the cycles in which all three leads are significant at 95 %
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,36 +56,41 @@ class _LineupSums:
 def check_fit(ratings: FittedRatings) -> GoodnessOfFit:
     """Compare the games with the results that the ratings predict."""
     finishes = ratings.tally.finishes
-    number = {agent: index for index, agent in enumerate(ratings.agents)}
+    agent_index = {agent: index for index, agent in enumerate(ratings.agents)}
     games = _FinishPlaceArrays(
-        np.array([[number[agent] for agent in finish.agents] for finish in finishes], np.int64),
+        np.array([[agent_index[agent] for agent in finish.agents] for finish in finishes], np.int64),
         np.array([finish.places for finish in finishes], np.int64),
         np.array(list(finishes.values()), np.float64),
     )
-    triads, sure = _count_cyclic_triads(games, len(number))
+    triads, sure_triads = _count_cyclic_triads(games, len(agent_index))
     statistic, freedom, worst = _chi_square_test(_sum_by_lineup(games, ratings), ratings)
     p_value = float(chdtrc(freedom, max(0.0, statistic))) if freedom else None
-    return GoodnessOfFit(statistic, freedom, p_value, worst, triads, sure)
+    return GoodnessOfFit(statistic, freedom, p_value, worst, triads, sure_triads)
 
 
 def _sum_by_lineup(games: _FinishPlaceArrays, ratings: FittedRatings) -> _LineupSums:
     """Sum up first places by lineup; copies of an agent share one cell."""
     members, lineup = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
     rows, players = games.agents.shape
-    every = np.arange(rows)
+    all_rows = np.arange(rows)
     counts = games.counts[:, None]
-    own = (games.agents[:, :, None] == members[lineup][:, None, :]).astype(np.float64)  # the cell of each seat
-    sums = ratings.strengths.agents[games.agents] + ratings.strengths.seats
-    odds = np.exp(sums - sums.max(axis=1, keepdims=True))
-    by_seat = odds / odds.sum(axis=1, keepdims=True)
-    probs = np.einsum("nsc,ns->nc", own, by_seat)
-    misses = counts * (own[every, games.places.argmin(axis=1)] - probs)
+    # The cell of each seat is one-hot, in the shape [finishes, seats, cells].
+    cell_of_seat = (games.agents[:, :, None] == members[lineup][:, None, :]).astype(np.float64)
+
+    # The model's probability of first place, by seat and then by cell.
+    strengths = ratings.strengths.agents[games.agents] + ratings.strengths.seats
+    odds = np.exp(strengths - strengths.max(axis=1, keepdims=True))
+    seat_probs = odds / odds.sum(axis=1, keepdims=True)
+    probs = np.einsum("nsc,ns->nc", cell_of_seat, seat_probs)
+
+    # The winner is one multinomial draw from these probabilities.
+    residuals = counts * (cell_of_seat[all_rows, games.places.argmin(axis=1)] - probs)
     covariance = np.eye(players) * probs[:, None, :] - probs[:, :, None] * probs[:, None, :]
-    slopes = (own - probs[:, None, :]).transpose(0, 2, 1) * by_seat[:, None, :]
+    slopes = (cell_of_seat - probs[:, None, :]).transpose(0, 2, 1) * seat_probs[:, None, :]
     return _LineupSums(
         members,
         _group_sum(counts * probs, lineup, len(members)),
-        _group_sum(misses, lineup, len(members)),
+        _group_sum(residuals, lineup, len(members)),
         _group_sum(counts[:, :, None] * covariance, lineup, len(members)),
         _group_sum(counts[:, :, None] * slopes, lineup, len(members)),
     )
@@ -104,49 +110,57 @@ def _chi_square_test(lineups: _LineupSums, ratings: FittedRatings) -> tuple[floa
     determine the fit. Their sum is therefore distributed as a weighted sum of chi-squares, which is approximated by a
     single one with the same mean and variance (Satterthwaite 1946).
     """
-    seated = (lineups.members != NOBODY).sum(axis=1)
-    used = (seated > 1) & ((lineups.expected >= EXPECTED_MIN) | (lineups.members == NOBODY)).all(axis=1)
-    inverse = np.linalg.pinv(lineups.covariance[used], hermitian=True)
-    statistics = np.einsum("ti,tij,tj->t", lineups.residuals[used], inverse, lineups.residuals[used])
-    cells = int((seated[used] - 1).sum())
-    taken = ratings.strengths.covariance @ _fisher_information(lineups, used, inverse, len(ratings.agents))
-    mean = cells - float(np.trace(taken))
+    member_counts = (lineups.members != NOBODY).sum(axis=1)
+    is_tested = (member_counts > 1) & ((lineups.expected >= EXPECTED_MIN) | (lineups.members == NOBODY)).all(axis=1)
+
+    # Each lineup's statistic is its squared residuals, scaled by their covariance.
+    inverse = np.linalg.pinv(lineups.covariance[is_tested], hermitian=True)
+    statistics = np.einsum("ti,tij,tj->t", lineups.residuals[is_tested], inverse, lineups.residuals[is_tested])
+    cells = int((member_counts[is_tested] - 1).sum())
+
+    # The fit uses up trace(leverage) of the degrees of freedom.
+    leverage = ratings.strengths.covariance @ _fisher_information(lineups, is_tested, inverse, len(ratings.agents))
+    mean = cells - float(np.trace(leverage))
     if mean < FREEDOM_MIN:
         return 0.0, 0.0, ()
-    squares = cells - 2 * float(np.trace(taken)) + float(np.sum(taken * taken.T))
-    p_values = chdtrc(seated[used] - 1, statistics.clip(min=0))  # of the chi-square distribution
-    worst = lineups.members[used][p_values.argmin()]
+    half_variance = cells - 2 * float(np.trace(leverage)) + float(np.sum(leverage * leverage.T))
+
+    p_values = chdtrc(member_counts[is_tested] - 1, statistics.clip(min=0))
+    worst = lineups.members[is_tested][p_values.argmin()]
     names = tuple(ratings.agents[agent] for agent in sorted(worst) if agent != NOBODY)
-    return float(statistics.sum()) * mean / squares, mean * mean / squares, names
+
+    # Rescale the sum so that its variance is twice its mean, as for a chi-square distribution.
+    return float(statistics.sum()) * mean / half_variance, mean * mean / half_variance, names
 
 
 def _fisher_information(
-    lineups: _LineupSums, used: npt.NDArray[np.bool_], inverse: FloatArray, agents: int
+    lineups: _LineupSums, is_tested: npt.NDArray[np.bool_], inverse: FloatArray, agents: int
 ) -> FloatArray:
     """Fisher information of the first places in the used lineups, [agents + players, agents + players]."""
     players = lineups.members.shape[1]
-    number = agents + players
-    covariance = lineups.covariance[used]
-    slopes = lineups.slopes[used]
-    agent = np.where(lineups.members[used] == NOBODY, 0, lineups.members[used])  # empty cells add 0
+    parameters = agents + players
+    covariance = lineups.covariance[is_tested]
+    slopes = lineups.slopes[is_tested]
+    agent = np.where(lineups.members[is_tested] == NOBODY, 0, lineups.members[is_tested])  # empty cells add 0
     seat = np.broadcast_to(agents + np.arange(players), agent.shape)
-    information = np.zeros(number * number)
+
+    information = np.zeros(parameters * parameters)
     for rows, columns, values in (
         (agent, agent, covariance),
         (agent, seat, slopes),
         (seat, agent, slopes.transpose(0, 2, 1)),
         (seat, seat, slopes.transpose(0, 2, 1) @ inverse @ slopes),
     ):
-        places = (rows[:, :, None] * number + columns[:, None, :]).ravel()
-        information += np.bincount(places, values.ravel(), number * number)
-    return information.reshape(number, number)
+        flat_indices = (rows[:, :, None] * parameters + columns[:, None, :]).ravel()
+        information += np.bincount(flat_indices, values.ravel(), parameters * parameters)
+    return information.reshape(parameters, parameters)
 
 
 def _distinct_agents(agents: IndexArray) -> IndexArray:
     """The distinct agents of each row, in descending order, filled up with NOBODY, [rows, players]."""
     ordered = np.sort(agents, axis=1)
-    again = ordered[:, 1:] == ordered[:, :-1]
-    ordered[:, 1:][again] = NOBODY
+    is_repeat = ordered[:, 1:] == ordered[:, :-1]
+    ordered[:, 1:][is_repeat] = NOBODY
     return np.sort(ordered, axis=1)[:, ::-1]
 
 
@@ -156,18 +170,22 @@ def _count_cyclic_triads(games: _FinishPlaceArrays, agents: int) -> tuple[int, i
     A cycle is significant if all three leads are, at 95 %. A game with several copies of an agent counts once: by the
     share of the pairs of seats in which one agent was ahead of the other.
     """
-    same = games.agents[:, :, None] == games.agents[:, None, :]
-    copies = same.sum(axis=2)
+
+    is_same_agent = games.agents[:, :, None] == games.agents[:, None, :]
+    copies = is_same_agent.sum(axis=2)
     ahead = games.places[:, :, None] < games.places[:, None, :]
     tied = games.places[:, :, None] == games.places[:, None, :]
     score = games.counts[:, None, None] * (ahead + 0.5 * tied) / (copies[:, :, None] * copies[:, None, :])
-    cells = (games.agents[:, :, None] * agents + games.agents[:, None, :])[~same]
-    scores = np.bincount(cells, score[~same], agents * agents).reshape(agents, agents)
+    cells = (games.agents[:, :, None] * agents + games.agents[:, None, :])[~is_same_agent]
+    scores = np.bincount(cells, score[~is_same_agent], agents * agents).reshape(agents, agents)
+
+    # A sign test: between equal agents, the lead after n games has the standard deviation sqrt(n).
     lead = scores - scores.T
-    sure = lead > Z * np.sqrt(scores + scores.T)
-    return _count_three_cycles(lead > 0), _count_three_cycles(sure & (lead > 0))
+    is_significant = lead > Z * np.sqrt(scores + scores.T)
+    return _count_three_cycles(lead > 0), _count_three_cycles(is_significant & (lead > 0))
 
 
 def _count_three_cycles(beats: npt.NDArray[np.bool_]) -> int:
-    steps = beats.astype(np.float64)
-    return round(float(np.trace(steps @ steps @ steps)) / 3)
+    """Count the cycles of length three. The trace of the cubed adjacency matrix counts each three times."""
+    adjacency = beats.astype(np.float64)
+    return round(float(np.trace(adjacency @ adjacency @ adjacency)) / 3)

@@ -25,7 +25,7 @@ from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 
 ANCHOR = f"{HEURISTIC_V1_DIGEST[:STEM_DIGITS]}:-"  # heuristic-v1 without a search
 ANCHOR_ELO = 1200.0
-VIRTUAL_DRAWS = 2.0  # of each agent against the mean of all
+VIRTUAL_DRAWS = 2.0  # the prior counts as this many draws of each agent against the mean of all agents
 PRECISION_OF_A_DRAW = 0.25  # curvature of the log likelihood of one game between equals
 
 
@@ -43,7 +43,7 @@ class Rating:
 
     agent: str
     elo: float
-    se: float  # standard error, Elo, of the difference to the anchor or to the mean of the pool
+    se: float  # standard error in Elo, relative to the anchor or, without it, to the mean of all agents
     games: int
     wins: int  # first places
     link: AnchorConnectivity
@@ -70,16 +70,19 @@ class FittedRatings:
 
     def ratings(self) -> list[Rating]:
         """The ratings of all agents, best first; equal ones are sorted by id."""
-        played = self.tally.games_by_agent()
-        won = self.tally.wins_by_agent()
+        games = self.tally.games_by_agent()
+        wins = self.tally.wins_by_agent()
         ratings = []
         for number, agent in enumerate(self.agents):
             elo, se = self._elo_relative_to(number, self._anchor_weights())
-            ratings.append(Rating(agent, ANCHOR_ELO + elo, se, played[agent], won[agent], self.links[number]))
+            ratings.append(Rating(agent, ANCHOR_ELO + elo, se, games[agent], wins[agent], self.links[number]))
         return sorted(ratings, key=lambda rating: (-rating.elo, rating.agent))
 
     def difference(self, one: str, other: str) -> tuple[float, float]:
-        """Elo of `one` minus Elo of `other`, and its standard error; InvalidArgumentError for an unrated agent."""
+        """Elo of `one` minus Elo of `other`, and its standard error.
+
+        Raises InvalidArgumentError for an unrated agent.
+        """
         for agent in (one, other):
             if agent not in self.agents:
                 raise InvalidArgumentError(f"agent {agent} has no rating in {self.tally.key}")
@@ -91,13 +94,13 @@ class FittedRatings:
         """For each starting seat, its advantage over the mean of the seats and the standard error of that, in Elo."""
         agents = len(self.agents)
         players = self.tally.key.players
-        found = []
+        advantages = []
         for seat in range(players):
             contrast = np.zeros(agents + players)
             contrast[agents:] = -1 / players
             contrast[agents + seat] += 1
-            found.append((ELO_PER_UNIT * float(self.strengths.seats[seat]), self._standard_error(contrast)))
-        return found
+            advantages.append((ELO_PER_UNIT * float(self.strengths.seats[seat]), self._standard_error(contrast)))
+        return advantages
 
     def _anchor_weights(self) -> plackett_luce.FloatArray:
         """Weights of the agents in the mean that has 1200 Elo: only the anchor or, without it, all agents equally."""
@@ -106,6 +109,7 @@ class FittedRatings:
         return np.array([float(agent == ANCHOR) for agent in self.agents])
 
     def _elo_relative_to(self, number: int, weights: plackett_luce.FloatArray) -> tuple[float, float]:
+        """Return an agent's Elo minus the weighted mean Elo of all agents, and the standard error of that."""
         contrast = np.zeros(len(self.strengths.covariance))
         contrast[: len(self.agents)] = -weights
         contrast[number] += 1
@@ -113,31 +117,37 @@ class FittedRatings:
         return ELO_PER_UNIT * lead, self._standard_error(contrast)
 
     def _standard_error(self, contrast: plackett_luce.FloatArray) -> float:
+        """Return the standard error, in Elo, of the sum of the parameters weighted by `contrast`."""
         return ELO_PER_UNIT * sqrt(max(0.0, float(contrast @ self.strengths.covariance @ contrast)))
 
 
 def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> FittedRatings:
-    """Fit all games of a tally; PreconditionError if there are none. `virtual_draws` > 0 weighs the prior."""
+    """Fit ratings to all games of a tally. Raises PreconditionError if there are none.
+
+    `virtual_draws` is the weight of the prior, and must be positive.
+    """
     if not tally.finishes:
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
     rankings = build_tie_free_rankings(tally, agents)
     strengths = plackett_luce.fit_strengths(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
-    played = tally.games_by_agent()
-    centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: played[agent])
+
+    games = tally.games_by_agent()
+    centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: games[agent])
     return FittedRatings(tally, agents, _anchor_connectivity(rankings, len(agents), agents.index(centre)), strengths)
 
 
 def build_tie_free_rankings(tally: GameTally, agents: tuple[str, ...]) -> plackett_luce.Rankings:
     """Convert finishes to orders without ties; a tie counts in equal parts for each order that it allows."""
-    number = {agent: index for index, agent in enumerate(agents)}
+    agent_index = {agent: index for index, agent in enumerate(agents)}
     games: dict[tuple[tuple[int, ...], tuple[int, ...]], float] = {}
     for finish, count in tally.finishes.items():
-        began = [number[agent] for agent in finish.agents]
-        allowed = _tie_orderings(finish.places)
-        for seats in allowed:
-            row = tuple([began[seat] for seat in seats]), seats
-            games[row] = games.get(row, 0.0) + count / len(allowed)
+        agent_by_seat = [agent_index[agent] for agent in finish.agents]
+        orderings = _tie_orderings(finish.places)
+        for seats in orderings:
+            row = tuple([agent_by_seat[seat] for seat in seats]), seats
+            games[row] = games.get(row, 0.0) + count / len(orderings)
+
     rows = np.array(list(games), np.int64)  # [orders, 2, players]
     weights = np.array(list(games.values()))
     sorted_rows = np.lexsort(rows.reshape(len(rows), -1).T[::-1])  # the order of the games must not change rounding
@@ -156,17 +166,19 @@ def _anchor_connectivity(rankings: plackett_luce.Rankings, agents: int, centre: 
 
     Without a prior only agents connected by wins both ways get finite ratings (Ford 1957).
     """
+    # Build a graph with an edge from each agent to every agent that it has finished ahead of.
     first, second = np.triu_indices(rankings.agents.shape[1], 1)
     pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())
-    ahead, behind = pairs // agents, pairs % agents  # `ahead` has finished ahead of `behind` at least once
+    ahead, behind = np.divmod(pairs, agents)
     graph = csr_array((np.ones(len(ahead)), (ahead, behind)), shape=(agents, agents))
-    met = connected_components(graph, directed=False)[1]
-    both = connected_components(graph, directed=True, connection="strong")[1]
-    return tuple(
-        AnchorConnectivity.MEASURED
-        if both[agent] == both[centre]
-        else AnchorConnectivity.ONE_SIDED
-        if met[agent] == met[centre]
-        else AnchorConnectivity.UNCONNECTED
-        for agent in range(agents)
-    )
+    _, weak_component = connected_components(graph, directed=False)
+    _, strong_component = connected_components(graph, directed=True, connection="strong")
+
+    def connectivity(agent: int) -> AnchorConnectivity:
+        if strong_component[agent] == strong_component[centre]:
+            return AnchorConnectivity.MEASURED
+        if weak_component[agent] == weak_component[centre]:
+            return AnchorConnectivity.ONE_SIDED
+        return AnchorConnectivity.UNCONNECTED
+
+    return tuple(map(connectivity, range(agents)))

@@ -9,7 +9,7 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.ratings import joint_fit as elo_fit
+from ringrift_core.evaluation.ratings import joint_fit
 from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
 from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity, Rating
 from ringrift_core.evaluation.ratings.outcomes import GameTally, tally_by_config
@@ -40,7 +40,7 @@ class LeaderboardRow:
 class Leaderboard:
     """The rated agents of one configuration, best first."""
 
-    ratings: elo_fit.FittedRatings
+    ratings: joint_fit.FittedRatings
     rows: tuple[LeaderboardRow, ...]  # best first
     consistency: GoodnessOfFit
 
@@ -51,27 +51,33 @@ class Leaderboard:
 
 
 def read_all_matches(paths: Iterable[Path]) -> Iterator[StoredMatch]:
-    """Read the matches of folders and files; StorageError at the first that is damaged, of other rules or invalid."""
+    """Read the matches of folders and files.
+
+    Raises StorageError at the first that is damaged, of other rules or invalid.
+    """
     return chain.from_iterable(read_rated_matches(path) if path.is_dir() else [read_match(path)] for path in paths)
 
 
 def tally_match_files(paths: list[Path], key: ConfigKey | None = None) -> GameTally:
-    """Count all games of a configuration; `key` is optional if there is only one. StorageError without games."""
-    found = tally_by_config(read_all_matches(paths))
-    where = ", ".join(map(str, paths))
-    if not found:
-        raise StorageError(f"{where}: no stored matches; play some with ringrift tournament --out FOLDER")
-    if key is None and len(found) > 1:
-        raise StorageError(f"{where} contains matches of {', '.join(found)}; choose one with --game")
-    wanted = str(key) if key else next(iter(found))
-    if wanted not in found:
-        raise StorageError(f"{where}: no stored matches of {wanted}, only of {', '.join(found)}")
-    return found[wanted]
+    """Count the games of one configuration. `key` may be left out if the files have only one.
+
+    Raises StorageError if there are no such games.
+    """
+    tallies = tally_by_config(read_all_matches(paths))
+    locations = ", ".join(map(str, paths))
+    if not tallies:
+        raise StorageError(f"{locations}: no stored matches; play some with ringrift tournament --out FOLDER")
+    if key is None and len(tallies) > 1:
+        raise StorageError(f"{locations} contains matches of {', '.join(tallies)}; choose one with --game")
+    game = str(key) if key else next(iter(tallies))
+    if game not in tallies:
+        raise StorageError(f"{locations}: no stored matches of {game}, only of {', '.join(tallies)}")
+    return tallies[game]
 
 
 def build_leaderboard(tally: GameTally) -> Leaderboard:
-    """Rate all agents; PreconditionError if there are no games."""
-    ratings = elo_fit.fit_ratings(tally)
+    """Rate all agents. Raises PreconditionError if there are no games."""
+    ratings = joint_fit.fit_ratings(tally)
     ranked = enumerate(ratings.ratings(), start=1)
     rows = tuple(LeaderboardRow(rank, tally.agents[rating.agent], rating) for rank, rating in ranked)
     return Leaderboard(ratings, rows, check_fit(ratings))
@@ -123,9 +129,10 @@ def format_leaderboard(board: Leaderboard) -> str:
     names = list(unique_display_names(row.agent for row in board.rows).values())
     width = max(map(len, [*names, "agent"]))
     lines = [
-        f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {elo_fit.ANCHOR_ELO:.0f} Elo",
+        f"{tally.key}: {tally.games:,} games in {tally.matches:,} matches; {anchor} {joint_fit.ANCHOR_ELO:.0f} Elo",
         f"{'':>4}  {'agent':{width}}  {'sims':>6}  {'elo':>6}  {'±95 %':>6}  {'games':>7}  {'wins':>7}",
     ]
+
     for row, name in zip(board.rows, names, strict=True):
         rating = row.rating
         margin = row.rating.confidence_half_width
@@ -135,13 +142,14 @@ def format_leaderboard(board: Leaderboard) -> str:
             f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {margin:>6.0f}  {rating.games:>7}  "
             f"{rating.wins:>7}{tally.search_version_suffix(row.agent)}{mark}"
         )
+
     links = {row.rating.link for row in board.rows} - {AnchorConnectivity.MEASURED}
     lines += [CONNECTIVITY_NOTES[link] for link in AnchorConnectivity if link in links]
     return "\n".join([*lines, *_footnotes(board)])
 
 
 def unique_display_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
-    """Names for a table, by id; equal ones, as from separate tournaments, get the start of their digest."""
+    """Return a display name for each agent id. Agents that share a name get the start of their digest added."""
     names = {agent.id: replace_unprintable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
     counts = Counter(names.values())
     return {key: f"{name} ({key[:8]})" if counts[name] > 1 else name for key, name in names.items()}

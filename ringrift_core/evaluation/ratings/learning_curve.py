@@ -81,7 +81,7 @@ class LearningCurvePoint:
     placed: bool  # False: the net has no evaluations, so x is interpolated from other nets by version
     elo: float
     margin: float  # half the 95 % interval, Elo
-    games: int  # all of its games
+    games: int  # all games that the net has played
     link: AnchorConnectivity
     shares: tuple[WinRate | None, ...]  # by reference player; None: they did not meet
 
@@ -104,22 +104,22 @@ class LearningCurve:
 
 
 def build_learning_curve(tally: GameTally) -> LearningCurve:
-    """The curve of all nets of a tally; PreconditionError if no net has played."""
+    """Return the curve of all nets of a tally. Raises PreconditionError if no net has played."""
     ratings = fit_ratings(tally)
     nets = _pick_one_agent_per_net(tally)
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _x_positions(nets)
-    rated = {rating.agent: rating for rating in ratings.ratings()}
+    rating_by_id = {rating.agent: rating for rating in ratings.ratings()}
     points = [
         LearningCurvePoint(
             agent=net,
             x=place,
             placed=axis is CurveXAxis.VERSION or net.evaluations is not None,
-            elo=rated[net.id].elo,
-            margin=rated[net.id].confidence_half_width,
-            games=rated[net.id].games,
-            link=rated[net.id].link,
+            elo=rating_by_id[net.id].elo,
+            margin=rating_by_id[net.id].confidence_half_width,
+            games=rating_by_id[net.id].games,
+            link=rating_by_id[net.id].link,
             shares=tuple(_win_rate_against(tally, net.id, reference.agent) for reference in REFERENCES),
         )
         for net, place in zip(nets, places, strict=True)
@@ -129,35 +129,43 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
 
 
 def _pick_one_agent_per_net(tally: GameTally) -> list[MatchAgent]:
-    """One agent per net and search version: the gate's, else the one that played the most games.
+    """Choose the agents that stand for the nets: those with the gate's settings, else the one with the most games.
 
     A net that has played with two versions has two points, so the gain from the search is a vertical step.
     """
-    played = tally.games_by_agent()
+    games = tally.games_by_agent()
     nets = [agent for agent in tally.agents.values() if agent.version is not None]
-    nets = [agent for agent in nets if agent.name.partition(":")[0] != EXPERT_V2]  # a rung is no part of a run
-    nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, played[agent.id], agent.id))
+    # this ladder rung is not from the run
+    nets = [agent for agent in nets if agent.name.partition(":")[0] != EXPERT_V2]
+    # Sort the preferred agent of each net last, so that it wins in the dictionary.
+    nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, games[agent.id], agent.id))
     preferred = {agent.sha256: agent for agent in nets}
-    gated = [agent for agent in nets if agent.sims == NET_SIMS and not agent.options]
-    return list(dict.fromkeys([*preferred.values(), *gated]))
+    gate_agents = [agent for agent in nets if agent.sims == NET_SIMS and not agent.options]
+    return list(dict.fromkeys([*preferred.values(), *gate_agents]))
 
 
 def _x_positions(nets: Iterable[MatchAgent]) -> tuple[CurveXAxis, list[float]]:
     """The axis and the x value of each net; missing evaluations are interpolated from other nets by version."""
     versions = [float(net.version or 0) for net in nets]
-    known = {float(net.version or 0): float(net.evaluations) for net in nets if net.evaluations is not None}
-    if not known:
+    evaluations_by_version = {
+        float(net.version or 0): float(net.evaluations) for net in nets if net.evaluations is not None
+    }
+    if not evaluations_by_version:
         return CurveXAxis.VERSION, versions
-    known.setdefault(0.0, 0.0)  # the first net, with random weights, has cost nothing
-    numbers = sorted(known)
-    between = np.interp(versions, numbers, [known[number] for number in numbers])
+
+    evaluations_by_version.setdefault(0.0, 0.0)  # the first net, with random weights, has cost nothing
+    known_versions = sorted(evaluations_by_version)
+    estimates = np.interp(versions, known_versions, [evaluations_by_version[number] for number in known_versions])
     return CurveXAxis.EVALUATIONS, [
-        float(place if net.evaluations is None else net.evaluations) for net, place in zip(nets, between, strict=True)
+        float(place if net.evaluations is None else net.evaluations) for net, place in zip(nets, estimates, strict=True)
     ]
 
 
 def _win_rate_against(tally: GameTally, net: str, reference: str) -> WinRate | None:
-    """The results of a net in games against copies of the reference player only; None if there are none."""
+    """Return the results of a net in games against copies of the reference player only.
+
+    Return None if there are none.
+    """
     counts = tally.blocks_by_wins(net, reference)
     return WinRate(counts) if any(counts) else None
 
@@ -175,7 +183,9 @@ def curve_to_json(curve: LearningCurve) -> dict[str, object]:
         "axis": curve.axis.name.lower(),
         "anchored": curve.anchored,
         "baselines": [{"name": name, "elo": round(elo, 2)} for name, elo in curve.baselines],
-        "thresholds": {it.name: round(share, 4) for it, share in zip(REFERENCES, curve.thresholds, strict=True)},
+        "thresholds": {
+            reference.name: round(share, 4) for reference, share in zip(REFERENCES, curve.thresholds, strict=True)
+        },
         "points": [_point_to_json(point) for point in curve.points],
     }
 
@@ -214,13 +224,13 @@ def format_curve_table(curve: LearningCurve) -> str:
     """The points as text."""
     lines = [f"{curve.tally.key}, nets: {len({point.agent.sha256 for point in curve.points})}, by {curve.axis.value}"]
     for point in curve.points:
-        against = "  ".join(
+        win_rates = "  ".join(
             f"{reference.name} {share.value:.1%} of {share.games}"
             for reference, share in zip(REFERENCES, point.shares, strict=True)
             if share is not None
         )
         lines.append(
             f"{point.x:>16,.0f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
-            f"({point.games} games)  {against}{curve.tally.search_version_suffix(point.agent)}"
+            f"({point.games} games)  {win_rates}{curve.tally.search_version_suffix(point.agent)}"
         )
     return "\n".join(lines)

@@ -29,8 +29,8 @@ class FinishOrder:
     @staticmethod
     def from_ranks(agents: tuple[str, ...], ranks: tuple[int, ...], winner: int) -> "FinishOrder":
         """Convert competition ranks to places; only agent `winner` (from 0) gets place 1, whatever rank others have."""
-        others = sorted({rank for agent, rank in enumerate(ranks) if agent != winner})
-        places = tuple(1 if agent == winner else others.index(rank) + 2 for agent, rank in enumerate(ranks))
+        loser_ranks = sorted({rank for agent, rank in enumerate(ranks) if agent != winner})
+        places = tuple(1 if agent == winner else loser_ranks.index(rank) + 2 for agent, rank in enumerate(ranks))
         return FinishOrder(agents, places)
 
     @property
@@ -53,7 +53,7 @@ class GameTally:
 
     key: ConfigKey
     finishes: Mapping[FinishOrder, int]  # number of games
-    agents: Mapping[str, MatchAgent]  # by id: the latest label, with missing details from older ones
+    agents: Mapping[str, MatchAgent]  # by id; the latest labels, completed from older ones
     matches: int
     blocks: Mapping[OpeningBlock, int] = field(default_factory=dict)  # number of openings
 
@@ -68,7 +68,7 @@ class GameTally:
         return f"  search {agent.search}" if agent.sims and is_mixed else ""
 
     def games_by_agent(self) -> Counter[str]:
-        """Games of each agent; one that took several seats of a game played one game."""
+        """Count the games of each agent. A game counts once even if the agent took several seats."""
         return _sum_by_agent((agent, count) for finish, count in self.finishes.items() for agent in set(finish.agents))
 
     def wins_by_agent(self) -> Counter[str]:
@@ -94,11 +94,11 @@ def tally_by_config(matches: Iterable[StoredMatch]) -> dict[str, GameTally]:
 
 
 def tally_one_config(matches: Iterable[StoredMatch], key: ConfigKey) -> GameTally:
-    """The tally of one configuration; PreconditionError if it has no matches."""
-    found = tally_by_config(matches).get(str(key))
-    if found is None:
+    """Return the tally of one configuration. Raises PreconditionError if it has no matches."""
+    tally = tally_by_config(matches).get(str(key))
+    if tally is None:
         raise PreconditionError(f"no stored games of {key} to count")
-    return found
+    return tally
 
 
 @dataclass(slots=True)
@@ -112,9 +112,9 @@ class _TallyBuilder:
 
     def add_match(self, match: StoredMatch) -> None:
         self.matches += 1
-        made = match.created_at if match.created_at.tzinfo else match.created_at.replace(tzinfo=UTC)
+        created_at = match.created_at if match.created_at.tzinfo else match.created_at.replace(tzinfo=UTC)
         for agent in match.agents:
-            self._merge_agent_metadata(made, agent)
+            self._merge_agent_metadata(created_at, agent)
         for first in range(0, len(match.games), match.players):
             self._add_block(match, match.games[first : first + match.players])
 
@@ -125,9 +125,10 @@ class _TallyBuilder:
             if digest not in self.seen:
                 self.seen.add(digest)
                 self.finishes[finish] += 1
-        name = tuple(sorted(digests))
-        if name not in self.seen_blocks:
-            self.seen_blocks.add(name)
+
+        block_id = tuple(sorted(digests))
+        if block_id not in self.seen_blocks:
+            self.seen_blocks.add(block_id)
             winners = sorted(finish.winner for finish in finishes)
             self.blocks[OpeningBlock(tuple(sorted(finishes[0].agents)), tuple(winners))] += 1
 
@@ -135,15 +136,19 @@ class _TallyBuilder:
         agents = {name: self.labels[name][1] for name in sorted(self.labels)}
         return GameTally(key, dict(self.finishes), agents, self.matches, dict(self.blocks))
 
-    def _merge_agent_metadata(self, made: datetime, agent: MatchAgent) -> None:
+    def _merge_agent_metadata(self, created_at: datetime, agent: MatchAgent) -> None:
         """Keep the latest label of an agent; take its version and evaluations from an older one if it lacks them."""
-        known = self.labels.get(agent.id)
-        if known is None:
-            self.labels[agent.id] = made, agent
+        previous = self.labels.get(agent.id)
+        if previous is None:
+            self.labels[agent.id] = created_at, agent
             return
-        new, old = sorted([(made, agent), known], key=lambda label: (label[0], label[1].model_dump_json()))[::-1]
-        missing = {name: getattr(old[1], name) for name in ("version", "evaluations") if getattr(new[1], name) is None}
-        self.labels[agent.id] = new[0], new[1].model_copy(update=missing)
+
+        # The JSON breaks ties, so that the result does not depend on the order of the files.
+        labels = sorted([(created_at, agent), previous], key=lambda label: (label[0], label[1].model_dump_json()))
+        _, older = labels[0]
+        newer_at, newer = labels[1]
+        missing = {name: getattr(older, name) for name in ("version", "evaluations") if getattr(newer, name) is None}
+        self.labels[agent.id] = newer_at, newer.model_copy(update=missing)
 
 
 def _finish_order(match: StoredMatch, game: StoredGame) -> FinishOrder:

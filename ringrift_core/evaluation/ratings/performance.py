@@ -14,7 +14,7 @@ from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
 
 # Beyond 85 %, a result depends on how the weaker side loses rather than on the distance between the players.
 DISTANCE_MAX = win_rate_to_elo(0.85)
-NEAREST = 2  # opponents against which a net is rated
+NEAREST = 2  # a net is rated against this many opponents, those nearest to it in Elo
 SEARCH_RANGE_ELO = 2000.0
 
 
@@ -23,7 +23,7 @@ class Score:
     """A net's games against copies of one opponent."""
 
     opponent: EloEstimate
-    blocks: Sequence[int]  # in how many the net won 0, 1, .. P games
+    blocks: Sequence[int]  # number of blocks in which the net won 0, 1, .. P games
 
     @property
     def players(self) -> int:
@@ -41,7 +41,7 @@ class Score:
         return count_wins(self.blocks)
 
     def expected_share(self, elo: float) -> float:
-        """The share that a net of some Elo wins."""
+        """Return the win rate expected of a net with this Elo."""
         return elo_to_win_rate(elo - self.opponent.elo, self.players)
 
 
@@ -56,13 +56,18 @@ def rate_against_nearest(
     scores: dict[str, Score] = {}
     wanted = [first]
     while missing := [name for name in wanted if name not in scores or scores[name].games < games]:
-        scores[missing[0]] = Score(opponents[missing[0]], play_more(missing[0]))
-        wanted = [first, *_nearest_opponents(opponents, _likeliest_elo(list(scores.values())))]
+        opponent = missing[0]
+        scores[opponent] = Score(opponents[opponent], play_more(opponent))
+        estimate = _likeliest_elo(list(scores.values()))
+        wanted = [first, *_nearest_opponents(opponents, estimate)]
     return performance_rating([scores[name] for name in wanted[1:]])
 
 
 def performance_rating(scores: Sequence[Score]) -> EloEstimate:
-    """The Elo that explains the scores; a bound if that is more than DISTANCE_MAX beyond all opponents."""
+    """Return the Elo that best explains the scores, with its margin of error.
+
+    An Elo more than DISTANCE_MAX beyond all opponents is clamped, and reported as a bound.
+    """
     likeliest = _likeliest_elo(scores)
     floor = min(score.opponent.elo for score in scores) - DISTANCE_MAX
     ceiling = max(score.opponent.elo for score in scores) + DISTANCE_MAX
@@ -92,8 +97,9 @@ def _nearest_opponents(opponents: Mapping[str, EloEstimate], elo: float) -> list
 
 
 def _likeliest_elo(scores: Sequence[Score]) -> float:
-    """The Elo at which the expected wins equal the actual ones; half a game keeps it finite."""
+    """Return the Elo at which the expected wins equal the actual wins."""
     games = sum(score.games for score in scores)
+    # Count at least half a win and half a loss, which keeps the result finite.
     wins = min(max(sum(score.wins for score in scores), 0.5), games - 0.5)
 
     def surplus(elo: float) -> float:

@@ -16,16 +16,17 @@ from ringrift_core.errors import InvariantError
 FloatArray = npt.NDArray[np.float64]
 IndexArray = npt.NDArray[np.int64]
 ROUNDS_MAX = 200  # Newton needs about ten
-STEP_MIN = 1e-10  # natural units of strength; 1e-8 Elo
+STEP_MIN = 1e-10  # the fit has converged below this step, in natural units of strength (about 1e-8 Elo)
+ROUNDING_SLACK = 1e-9  # a step may lower the log posterior by this share
 
 
 @dataclass(frozen=True, slots=True)
 class Rankings:
     """Orders of finishing without ties, best first."""
 
-    agents: IndexArray  # [orders, players]; one agent may come several times
+    agents: IndexArray  # [orders, players]; an agent may take several seats
     seats: IndexArray  # [orders, players]
-    weights: FloatArray  # [orders]: how many games
+    weights: FloatArray  # [orders] number of games with this order
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -38,7 +39,10 @@ class FittedStrengths:
 
 
 def fit_strengths(rankings: Rankings, agents: int, precision: float) -> FittedStrengths:
-    """The most probable strengths, with Gaussian priors of `precision` > 0 around the mean of agents and of seats."""
+    """Find the most probable strengths of agents and seats.
+
+    Each has a Gaussian prior with this `precision` (> 0) around the mean of its kind.
+    """
     players = rankings.agents.shape[1]
     prior = _prior_precision(agents, players, precision)
     strengths = np.zeros(agents + players)
@@ -46,10 +50,15 @@ def fit_strengths(rankings: Rankings, agents: int, precision: float) -> FittedSt
     for _ in range(ROUNDS_MAX):
         step = cho_solve(cho_factor(information), gradient)
         if np.abs(step).max() < STEP_MIN:
+            # At the maximum, the inverse of the information approximates the posterior covariance (Laplace).
             covariance = cho_solve(cho_factor(information), np.eye(len(strengths)))
             return FittedStrengths(strengths[:agents], strengths[agents:], covariance)
-        while (trial := _log_posterior(rankings, strengths + step, prior))[0] < value - 1e-9 * abs(value):
+
+        # A full Newton step may overshoot. Halve it until the posterior does not fall.
+        trial = _log_posterior(rankings, strengths + step, prior)
+        while trial[0] < value - ROUNDING_SLACK * abs(value):
             step /= 2
+            trial = _log_posterior(rankings, strengths + step, prior)
         strengths = strengths + step
         value, gradient, information = trial
     raise InvariantError("the fit of the ratings does not converge")
@@ -68,29 +77,38 @@ def _log_posterior(
 ) -> tuple[float, FloatArray, FloatArray]:
     """The logarithm of the posterior, its gradient and its negative Hessian."""
     games, players = rankings.agents.shape
-    number = len(strengths)
-    places = (rankings.agents, rankings.seats + number - players)  # each player has two parameters
-    sums = strengths[places[0]] + strengths[places[1]]
+    parameters = len(strengths)
+    # Each player's strength is the sum of two parameters: that of its agent and that of its seat.
+    indices = (rankings.agents, rankings.seats + parameters - players)
+    player_strengths = strengths[indices[0]] + strengths[indices[1]]
     value = -0.5 * strengths @ prior @ strengths
     slope = np.zeros((games, players))
-    curve = np.zeros((games, players, players))
+    curvature = np.zeros((games, players, players))
     weights = rankings.weights
+
+    # Each place is a softmax choice among the players who have not finished ahead. Column 0 of those took it.
     for place in range(players - 1):
-        left = sums[:, place:]
-        top = left.max(axis=1)
-        odds = np.exp(left - top[:, None])
+        contenders = player_strengths[:, place:]
+        strongest = contenders.max(axis=1)
+        odds = np.exp(contenders - strongest[:, None])
         total = odds.sum(axis=1)
-        value += weights @ (left[:, 0] - top - np.log(total))
+        value += weights @ (contenders[:, 0] - strongest - np.log(total))
+
+        # By player, the gradient of a log softmax is one-hot - p, and its negative Hessian is diag(p) - p p^T.
         probs = odds / total[:, None]
         slope[:, place:] -= weights[:, None] * probs
         slope[:, place] += weights
-        curve[:, place:, place:] -= weights[:, None, None] * probs[:, :, None] * probs[:, None, :]
+        curvature[:, place:, place:] -= weights[:, None, None] * probs[:, :, None] * probs[:, None, :]
         diagonal = np.arange(place, players)
-        curve[:, diagonal, diagonal] += weights[:, None] * probs
-    gradient = sum(np.bincount(index.ravel(), slope.ravel(), number) for index in places) - prior @ strengths
+        curvature[:, diagonal, diagonal] += weights[:, None] * probs
+
+    # Add each player's derivatives to both of its parameters.
+    gradient = sum(np.bincount(index.ravel(), slope.ravel(), parameters) for index in indices) - prior @ strengths
     information = prior.copy()
-    for one in places:
-        for other in places:
-            cells = (one[:, :, None] * number + other[:, None, :]).ravel()
-            information += np.bincount(cells, curve.ravel(), number * number).reshape(number, number)
+    for rows in indices:
+        for columns in indices:
+            cells = (rows[:, :, None] * parameters + columns[:, None, :]).ravel()
+            information += np.bincount(cells, curvature.ravel(), parameters * parameters).reshape(
+                parameters, parameters
+            )
     return float(value), gradient, information

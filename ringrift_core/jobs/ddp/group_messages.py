@@ -5,14 +5,14 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field
 
 ENDPOINT_FILE = "endpoint.json"  # in the folder of a helper job
-PEER_LOST = "the connection to another machine failed"  # begins the error of a rank that is not at fault
+PEER_LOST = "the connection to another machine failed"  # prefix of the error of a rank that is not itself at fault
 
 Port = Annotated[int, Field(ge=1, le=65_535)]
 Name = Annotated[str, Field(min_length=1, max_length=200)]
 
 
 class BaseGroupMessage(BaseModel):
-    """Fields that a later version adds are ignored."""
+    """Base of the messages. Fields that a later version adds are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -30,17 +30,17 @@ class GroupGeneration(BaseGroupMessage):
 
     number: int = 0
     helpers: tuple[Name, ...] = ()  # registrations, in the order of their node ranks, from 1
-    port: Port = 1  # of torchrun's store on the host
+    port: Port = 1  # the port of torchrun's store on the host
 
 
 class HelperHeartbeat(BaseGroupMessage):
     """The heartbeat of a helper."""
 
     job: Name
-    size: Name  # of the net
+    size: Name  # the size of the net
     processes: Annotated[int, Field(ge=1)]
     on_gpu: bool
-    machines: int  # planned for the group
-    generation: int = -1  # the latest that it has followed
+    machines: int  # the number of machines planned for the group
+    generation: int = -1  # the latest generation that the helper has followed
     beat: int = 0
     has_left: bool = False

@@ -16,17 +16,20 @@ from ringrift_core.jobs.ddp.group_messages import GroupEndpoint, GroupGeneration
 from ringrift_core.jobs.ddp.trusted_interface import NetworkInterface, serve_tcp_store
 
 HEARTBEAT_S = 0.25
-LOST_S = 20.0  # without a heartbeat
-LEAVE_S = 2.0  # for the last heartbeat
-REGISTRATIONS_MAX = 256  # in one job
-REGISTRATIONS, GENERATION = "registrations", "generation"  # keys; that of a heartbeat is its registration's number
+LOST_S = 20.0  # a helper is lost after this long without a heartbeat
+LEAVE_S = 2.0  # how long a leaving helper waits for its last heartbeat to be sent
+REGISTRATIONS_MAX = 256  # later registrations in the same job are ignored
+
+# Keys in the store. The key of a helper's heartbeat is the number of its registration.
+REGISTRATIONS = "registrations"
+GENERATION = "generation"
 
 
 class GroupMembership:
     """The host's view of its helpers."""
 
     def __init__(self, interface: NetworkInterface, seed: int) -> None:
-        """The run's `seed` keeps out helpers of an earlier run that had the same port."""
+        """Start the store. Its keys begin with the run's `seed`, which keeps out the helpers of an earlier run."""
         descriptor, port = interface.listen_on_free_port()
         self.endpoint = GroupEndpoint(address=interface.address, port=port)
         self.helpers: dict[str, HelperHeartbeat] = {}  # by registration; a requeued job registers again
@@ -43,12 +46,14 @@ class GroupMembership:
 
     def read_heartbeats(self) -> None:
         """Read the heartbeats; a helper with invalid ones counts as silent."""
-        for key in map(str, range(1, min(self._store.add(REGISTRATIONS, 0), REGISTRATIONS_MAX) + 1)):
+        registrations = min(self._store.add(REGISTRATIONS, 0), REGISTRATIONS_MAX)  # adding 0 reads the counter
+        for key in map(str, range(1, registrations + 1)):
             with suppress(ValidationError):
                 if key not in self._removed and self._store.check([key]):
                     status = HelperHeartbeat.model_validate_json(self._store.get(key))
                     if status != self.helpers.get(key):
-                        self.helpers[key], self._heard_at[key] = status, monotonic()
+                        self.helpers[key] = status
+                        self._heard_at[key] = monotonic()
 
     def is_silent(self, key: str) -> bool:
         """Whether a helper's heartbeats have stopped."""
@@ -61,12 +66,12 @@ class GroupMembership:
 
 
 class HelperHeartbeatThread(Thread):
-    """Sends a helper's heartbeats and reads the generation; a thread, because calls block on a cut link."""
+    """Sends a helper's heartbeats and reads the generation. It is a thread because calls block on a cut link."""
 
     def __init__(self, endpoint: GroupEndpoint, seed: int, status: HelperHeartbeat) -> None:
         super().__init__(daemon=True)
         self.generation: GroupGeneration | None = None  # None until the host has responded
-        self.key = ""  # of its registration
+        self.key = ""  # the number of this helper's registration, once it has one
         self.seen_generation = status.generation
         self._endpoint = endpoint
         self._seed = seed

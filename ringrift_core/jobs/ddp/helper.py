@@ -7,7 +7,13 @@ from pydantic import ValidationError
 
 from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
-from ringrift_core.jobs.ddp import group_messages as messages
+from ringrift_core.jobs.ddp.group_messages import (
+    ENDPOINT_FILE,
+    PEER_LOST,
+    GroupEndpoint,
+    GroupGeneration,
+    HelperHeartbeat,
+)
 from ringrift_core.jobs.ddp.heartbeat_membership import LOST_S, HelperHeartbeatThread
 from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT
 from ringrift_core.jobs.ddp.trusted_interface import require_interface
@@ -16,9 +22,11 @@ from ringrift_core.jobs.spec import SPEC_BYTES_MAX, DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess, run_local_ranks
 from ringrift_core.storage import read_bounded
 
-CONNECT_S = 60.0  # the store looks up host names, which takes long where DNS does not respond
-DIAGNOSIS_S = 3.0  # after the end of a generation, for torchrun to report whether this machine was the cause
-ORPHAN_S = 300.0  # without a host. The leader cancels the job long before, which does not count against this machine
+CONNECT_S = 60.0  # time for the first response; the store looks up host names, which is slow without DNS
+DIAGNOSIS_S = 3.0  # time after a generation ends for torchrun to report whether this machine was the cause
+# A helper fails after this long without its host. The leader normally cancels the job much earlier, and a cancellation
+# does not count against this machine.
+ORPHAN_S = 300.0
 
 
 class DdpHelperSupervisor:
@@ -27,7 +35,10 @@ class DdpHelperSupervisor:
     def __init__(
         self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
     ) -> None:
-        """`path` is the file of the spec; TrainingError if either machine is outside the trusted network."""
+        """Prepare the job whose spec is at `path`.
+
+        Raises TrainingError if this machine or the host is outside the trusted network.
+        """
         self._path = path
         self._spec = spec
         self._group = group
@@ -38,13 +49,17 @@ class DdpHelperSupervisor:
         require_interface(group.network, group.preferred)
 
     def run(self) -> int:
-        """Return the exit code. A trial step comes first, so a machine that cannot train never interrupts the run."""
+        """Help the host until the job is stopped, and return the exit code."""
         spec = self._spec
         group = self._group
         control = self._control
-        if (code := run_local_ranks(self._path, self._processes, control, self._forward_device_report)) or control():
+
+        # Make a trial step alone first, so that a machine that cannot train never interrupts the run.
+        code = run_local_ranks(self._path, self._processes, control, self._forward_device_report)
+        if code or control():
             return code
-        status = messages.HelperHeartbeat(
+
+        status = HelperHeartbeat(
             job=group.helper or "",
             size=spec.size or "",
             processes=self._processes,
@@ -81,12 +96,12 @@ class DdpHelperSupervisor:
             if host.key in generation.helpers:
                 self._run_generation_ranks(host, generation)
 
-    def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: messages.GroupGeneration) -> None:
-        """Run the ranks of one generation; TrainingError if this machine makes it fail."""
+    def _run_generation_ranks(self, host: HelperHeartbeatThread, generation: GroupGeneration) -> None:
+        """Run the ranks of one generation. Raises TrainingError if this machine makes it fail."""
         machines = 1 + len(generation.helpers)
         node_rank = 1 + generation.helpers.index(host.key)
         rendezvous = Rendezvous(self._endpoint.address, generation.port, machines, node_rank)
-        current_at = monotonic()
+        current_at = monotonic()  # when this generation was last seen to be the current one
         interface = require_interface(self._group.network, self._group.preferred)
         with TorchrunProcess(self._path, self._processes, interface, rendezvous) as launch:
             for report in launch.poll_reports():
@@ -98,17 +113,18 @@ class DdpHelperSupervisor:
                     break
                 if self._control():
                     launch.request_stop()
+
         if launch.was_killed:
             raise TrainingError("a training process was killed by SIGKILL; the system does this when memory runs out")
-        if launch.failure_reason and not launch.failure_reason.startswith(messages.PEER_LOST):
+        if launch.failure_reason and not launch.failure_reason.startswith(PEER_LOST):
             raise TrainingError(launch.failure_reason)
 
 
-def read_host_endpoint(group: DdpGroupSpec) -> messages.GroupEndpoint:
-    """The host's endpoint, as the node has stored it; TrainingError if it is outside the trusted network."""
-    path = group.folder / messages.ENDPOINT_FILE
+def read_host_endpoint(group: DdpGroupSpec) -> GroupEndpoint:
+    """Read the host's endpoint from the job's folder. Raises TrainingError if it is outside the trusted network."""
+    path = group.folder / ENDPOINT_FILE
     try:
-        endpoint = messages.GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
+        endpoint = GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
     except ValidationError:
         raise StorageError(f"{path}: not the endpoint of a training group") from None
     if not is_in_network(endpoint.address, group.network):

@@ -24,11 +24,12 @@ from ringrift_core.storage import make_folder, write_atomic
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 RANK_SPEC = "group-spec.json"
-GATHER_S = 15.0  # that a ready helper waits for the other planned ones, because each admission costs a restart
-STALL_S = 120.0  # without a report from the ranks of a group
-FAILURES_MAX = 2  # of groups whose machines all kept responding; then all helpers are dropped
-SPEED_WINDOW_S = 30.0  # over which a group is compared with one machine
-MACHINE_FAULTS = frozenset({"device_failed", OUT_OF_MEMORY_EVENT})  # a lost peer can look like one
+GATHER_S = 15.0  # a ready helper waits this long for the other planned ones, since each admission is a restart
+STALL_S = 120.0  # a group fails if its ranks send no report for this long
+FAILURES_MAX = 2  # after this many failures in which every machine kept responding, all helpers are dropped
+SPEED_WINDOW_S = 30.0  # a group's speed is measured over this time, and compared with that of one machine
+# A group's reports of these events are not passed on, because a lost peer can cause them too.
+MACHINE_FAULTS = frozenset({"device_failed", OUT_OF_MEMORY_EVENT})
 
 
 class DdpHostSupervisor:
@@ -37,7 +38,7 @@ class DdpHostSupervisor:
     def __init__(
         self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
     ) -> None:
-        """`path` is the file of the spec."""
+        """Start listening for the helpers of the job whose spec is at `path`."""
         self._path = path
         self._spec = spec
         self._group = group
@@ -46,16 +47,18 @@ class DdpHostSupervisor:
         self._interface = require_interface(group.network, group.preferred)
         self._membership = GroupMembership(self._interface, spec.seed)
         self._on_gpu = False
-        self._size = ""  # of the net in training, once its pace is known
+        self._size = ""  # the size of the net in training, once its pace is known
         self._members: tuple[str, ...] = ()  # the helpers of the present launch
-        self._waiting_since: float | None = None  # of helpers that are ready, but not members
+        self._waiting_since: float | None = None  # since when ready helpers have been waiting to join
         self._failures = 0
         self._solo_speed = StepRate()
         self._group_speed = StepRate()
-        self._launched_at = self._startup_s = self._remaining_s = 0.0
+        self._launched_at = 0.0
+        self._startup_s = 0.0  # time from the launch to its first speed report, which is the cost of a restart
+        self._remaining_s = 0.0  # estimated time to the end of the run
 
     def run(self) -> int:
-        """Train to the end or until the job is stopped; returns the exit code."""
+        """Train to the end or until the job is stopped. Return the exit code."""
         while not self._control():
             self._launched_at = monotonic()
             self._startup_s = 0.0
@@ -69,7 +72,7 @@ class DdpHostSupervisor:
         return 0
 
     def _train_alone(self) -> int | None:
-        """Return the job's exit code; None if the run has stopped before its end."""
+        """Train without helpers. Return the job's exit code, or None if the run stopped before its end."""
         with TorchrunProcess(self._path, self._processes, require_interface(LOOPBACK)) as launch:
             for report in launch.poll_reports():
                 if report:
@@ -84,11 +87,12 @@ class DdpHostSupervisor:
         return None if launch.was_interrupted else code
 
     def _train_together(self) -> int | None:
-        """Return 0 if the job is done, else None."""
+        """Train with the current members. Return 0 if the job is done, or None if it must be launched again."""
         spec, emit = self._group_spec_and_emit()
         path = self._group.folder / RANK_SPEC
         make_folder(path.parent)
         write_atomic(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
+
         self._group_speed = StepRate()
         failure = ""
         rendezvous = Rendezvous(machines=1 + len(self._members))
@@ -103,13 +107,16 @@ class DdpHostSupervisor:
         return None
 
     def _require_same_interface(self) -> NetworkInterface:
-        """TrainingError if the machine's addresses have changed: gloo and NCCL would bind a different one."""
+        """Return the interface chosen at the start. Raises TrainingError if gloo and NCCL would now bind another."""
         if require_interface(self._group.network, self._group.preferred) != self._interface:
             raise TrainingError(f"this machine no longer has the address {self._interface.address}")
         return self._interface
 
     def _supervise_group(self, launch: TorchrunProcess, emit: EmitReport) -> object:
-        """Return the group's last event, "done" or "stopped"; TrainingError if the group fails."""
+        """Forward the group's reports until "done" or "stopped", and return that event.
+
+        Raises TrainingError if the group fails.
+        """
         heard_at = monotonic()
         for report in launch.poll_reports():
             if report and report["event"] not in MACHINE_FAULTS:
@@ -117,6 +124,7 @@ class DdpHostSupervisor:
                 self._forward_report(report, emit)
                 if report["event"] in {"done", "stopped"}:
                     return report["event"]
+
             self._drop_unusable_helpers()
             if launch.failure_reason:
                 break
@@ -129,7 +137,7 @@ class DdpHostSupervisor:
         raise TrainingError(launch.failure_reason or "a training process ended unexpectedly")
 
     def _disband_group(self, failure: str) -> None:
-        """Wait until each member has ended its ranks or is gone."""
+        """End the generation, and wait until each member has ended its ranks or is gone."""
         membership = self._membership
         deadline = monotonic() + 2 * LOST_S
         members = self._members
@@ -137,23 +145,29 @@ class DdpHostSupervisor:
         membership.publish_generation()
         if failure and not self._control():
             self._control.emit({"event": "group_failed", "reason": failure})
+
         while not self._control():
             self._drop_unusable_helpers()
-            remaining = [key for key in members if key in membership.helpers]
-            late = [key for key in remaining if membership.helpers[key].generation < membership.generation.number]
-            if late and monotonic() < deadline:
+            remaining_members = [key for key in members if key in membership.helpers]
+            late_members = [
+                key for key in remaining_members if membership.helpers[key].generation < membership.generation.number
+            ]
+            if late_members and monotonic() < deadline:
                 sleep(POLL_S)
                 continue
-            for key in late:
+            for key in late_members:
                 self._drop_helper(key, "its training processes are stuck")
-            if failure and not late and len(remaining) == len(members):
+
+            # A failure that no lost or stuck helper explains counts against the whole group.
+            if failure and not late_members and len(remaining_members) == len(members):
                 self._failures += 1
-                for key in members if self._failures >= FAILURES_MAX else ():
-                    self._drop_helper(key, f"the group failed repeatedly: {failure}")
+                if self._failures >= FAILURES_MAX:
+                    for key in members:
+                        self._drop_helper(key, f"the group failed repeatedly: {failure}")
             return
 
     def _group_spec_and_emit(self) -> tuple[TrainingSpec, EmitReport]:
-        """What a group trains, and where its reports go; of a contest, only the net that the helpers know."""
+        """Return the spec that a group trains, and where its reports go. In a contest it covers only one net."""
         if self._spec.rival is None:
             return self._spec, self._control.emit
         is_larger = self._size == self._spec.rival.size
@@ -168,7 +182,8 @@ class DdpHostSupervisor:
             self._record_speed(report)
         elif report["event"] == "pace":
             if report["size"] != self._size:
-                self._size, self._solo_speed = str(report["size"]), StepRate()
+                self._size = str(report["size"])
+                self._solo_speed = StepRate()
                 emit(report | self._membership.endpoint.model_dump(include={"address", "port"}))
         elif report["event"] != "stopped" or self._control.stop_requested:
             emit(report)
@@ -181,6 +196,7 @@ class DdpHostSupervisor:
                 speed.seconds += seconds
                 self._remaining_s = remaining / speed.steps_per_s
         self._startup_s = self._startup_s or monotonic() - self._launched_at
+
         if self._members and speed.seconds >= SPEED_WINDOW_S:
             self._group_speed = StepRate()
             if speed.steps_per_s < self._solo_speed.steps_per_s:
@@ -194,13 +210,17 @@ class DdpHostSupervisor:
             self._waiting_since = None
             return False
         self._waiting_since = self._waiting_since or monotonic()
+
+        # Assume that the speed is proportional to the number of machines.
         saved_s = self._remaining_s * (1 - (1 + len(self._members)) / (1 + len(ready)))
         if self._group.only_if_faster and saved_s < self._startup_s:
             return False
+
         is_complete = 1 + len(ready) >= self._membership.helpers[ready[0]].machines
         return is_complete or monotonic() - self._waiting_since > GATHER_S
 
     def _ready_helpers(self) -> tuple[str, ...]:
+        """Return the helpers that could train the current net; there are none once its candidate is written."""
         helpers = self._membership.helpers.items()
         ready = tuple(key for key, status in helpers if status.size == self._size and not status.has_left)
         spec = self._spec

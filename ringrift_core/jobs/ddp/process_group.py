@@ -27,15 +27,17 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     if not dist.is_torchelastic_launched() or environment.get("WORLD_SIZE") == "1":
         yield Rank()
         return
+
     on_gpu = choose_device(spec.device).type == "cuda"
     if on_gpu:
         select_rank_gpu(dist.get_node_local_rank(), torch.cuda.device_count())
-    local = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
-    spans_machines = spec.group is not None and local.world_size < int(environment["WORLD_SIZE"])
+    local_rank = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
+    spans_machines = spec.group is not None and local_rank.world_size < int(environment["WORLD_SIZE"])
+
     try:
         dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `CollectiveStopVote` counts on CPUs
         _keep_group_until_exit()
-        rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
+        rank = Rank(dist.get_rank(), dist.get_world_size(), local_rank if spans_machines else None)
         if spec.batch % rank.world_size and spec.group is None:
             raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.world_size} processes")
         yield rank
@@ -66,7 +68,10 @@ def is_connection_error(error: RuntimeError) -> bool:
 
 
 def broadcast_file(path: Path, rank: Rank) -> None:
-    """Give all machines the content that a file has on the first one, or remove it there; all ranks must call this."""
+    """Copy a file from the first machine to the others, or delete it on them if the first has none.
+
+    All ranks must call this.
+    """
     content = bytearray(read_bounded(path, STATE_BYTES_MAX) if rank.is_main and path.exists() else b"")
     size = int(broadcast_tensor(torch.tensor(len(content))))
     if not 0 <= size <= STATE_BYTES_MAX:
@@ -74,6 +79,7 @@ def broadcast_file(path: Path, rank: Rank) -> None:
     if size:
         content = content or bytearray(size)
         broadcast_tensor(torch.frombuffer(content, dtype=torch.uint8))
+
     if rank.local_rank.is_main and not rank.is_main:
         path.unlink(missing_ok=True)
         if size:
@@ -82,7 +88,10 @@ def broadcast_file(path: Path, rank: Rank) -> None:
 
 
 def select_rank_gpu(local_rank: int, devices: int) -> None:
-    """Make the GPU with this local rank the default of the process; PreconditionError if there are too few GPUs."""
+    """Make the GPU with this local rank the default of the process.
+
+    Raises PreconditionError if there are too few GPUs.
+    """
     if local_rank >= devices:
         raise PreconditionError(
             f"process {local_rank + 1} of this machine has no GPU of its own: PyTorch sees {devices}; start one "
@@ -114,10 +123,13 @@ class CollectiveStopVote:
 
     def __init__(self, rank: Rank) -> None:
         self._alone = rank.world_size == 1
-        self._vote: tuple[dist.Work, torch.Tensor] | None = None  # of the last step
+        self._vote: tuple[dist.Work, torch.Tensor] | None = None  # the vote begun after the previous step
 
     def __call__(self, stop: bool) -> bool:  # noqa: FBT001 - this rank's own vote
-        """Call this after each step; True when any rank was asked to stop before the last call, or a single one now."""
+        """Cast this rank's vote after a step, and return whether any rank voted to stop after the previous one.
+
+        A rank that runs alone gets its own vote back at once.
+        """
         if self._alone:
             return stop
         stopping = self.wait_for_result()
@@ -127,7 +139,7 @@ class CollectiveStopVote:
         return stopping
 
     def wait_for_result(self) -> bool:
-        """Wait for the last vote, which other ranks may be waiting for too; returns its result."""
+        """Wait for the last vote, which other ranks may be waiting for too. Return its result."""
         if self._vote is None:
             return False
         work, flag = self._vote

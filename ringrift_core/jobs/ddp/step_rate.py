@@ -39,5 +39,5 @@ class StepRate:
 
     @property
     def steps_per_s(self) -> float:
-        """0 before the first report."""
+        """The mean speed, or 0 before the first report."""
         return self.steps / self.seconds if self.seconds else 0.0

@@ -36,7 +36,7 @@ class NetworkInterface:
         return socket.AF_INET6 if ":" in self.address else socket.AF_INET
 
     def listen_on_free_port(self) -> tuple[int, int]:
-        """Listen on a free port; returns the descriptor, which the caller owns, and the port."""
+        """Listen on a free port. Return the descriptor, which the caller owns, and the port."""
         try:
             listener = socket.create_server((self.address, 0), family=self.family)
         except OSError as error:
@@ -45,7 +45,7 @@ class NetworkInterface:
         return listener.detach(), port
 
     def gloo_nccl_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
-        """An environment in which gloo and NCCL use only this interface."""
+        """Return a copy of an environment in which gloo and NCCL use only this interface."""
         return {name: value for name, value in environment.items() if not name.startswith(BLOCKED_ENV_PREFIXES)} | {
             "GLOO_SOCKET_IFNAME": self.name,
             "NCCL_SOCKET_IFNAME": f"={self.name}",  # without "=", eth1 also matches eth10
@@ -56,33 +56,37 @@ class NetworkInterface:
 
 
 def find_interface(network: str, preferred: Collection[str] = ()) -> NetworkInterface | None:
-    """This machine's interface in a network, if possible one with a `preferred` address; None if it has none.
+    """Find this machine's interface in a network, if possible one with a `preferred` address, or return None.
 
-    gloo and NCCL bind the first address of an interface, and NCCL reads the alias eth0:1 as eth0. So it is a
-    TrainingError if only secondary addresses are in the network.
+    Raises TrainingError if only secondary addresses are in the network: gloo and NCCL bind the first address of an
+    interface, and NCCL reads the alias eth0:1 as eth0.
     """
     secondary = None
-    usable = []
-    down = {name for name, stats in psutil.net_if_stats().items() if not stats.isup}
+    interfaces = []
+    down_names = {name for name, stats in psutil.net_if_stats().items() if not stats.isup}
     for name, entries in psutil.net_if_addrs().items():
         addresses = [entry.address for entry in entries if entry.family in {socket.AF_INET, socket.AF_INET6}]
         for address in addresses:
             if is_in_network(address, network):
                 if address == addresses[0] and ":" not in name:
-                    usable.append(NetworkInterface(name, address))
+                    interfaces.append(NetworkInterface(name, address))
                 else:
                     secondary = f"{address} is a secondary address of {name.partition(':')[0]}"
-    if secondary and not usable:
+    if secondary and not interfaces:
         raise TrainingError(f"{secondary}, so torch.distributed would listen outside {network}")
 
     def drawbacks(interface: NetworkInterface) -> tuple[bool, ...]:
-        return interface.name in down, interface.address not in preferred, interface.name.startswith(LOCAL_BRIDGES)
+        return (
+            interface.name in down_names,
+            interface.address not in preferred,
+            interface.name.startswith(LOCAL_BRIDGES),
+        )
 
-    return min(usable, key=drawbacks, default=None)
+    return min(interfaces, key=drawbacks, default=None)
 
 
 def require_interface(network: str, preferred: Collection[str] = ()) -> NetworkInterface:
-    """This machine's interface in a network; TrainingError if it has no usable one."""
+    """Like `find_interface`, but raise TrainingError if this machine has no address in the network."""
     if (interface := find_interface(network, preferred)) is None:
         raise TrainingError(f"torch.distributed needs an address in {network}, but this machine has none")
     return interface

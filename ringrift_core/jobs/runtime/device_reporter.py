@@ -14,7 +14,8 @@ from ringrift_core.jobs.runtime.lifecycle import EmitReport
 from ringrift_core.players.factory import NamedEvaluator
 
 COMPILE_AFTER_S = 60.0  # shorter jobs would lose more time by compiling than they gain
-COMPILE_EVERY_S = 600.0  # between two checks: another job may have measured it, or the precision may have changed
+# Check again this often, because another job may have measured the compiled net, or the precision may have changed.
+COMPILE_EVERY_S = 600.0
 
 
 class DeviceReporter:
@@ -28,17 +29,20 @@ class DeviceReporter:
         *,
         may_compile: bool = True,
     ) -> None:
-        """`evaluators` without a net compute on no device and are never reported."""
+        """Watch `evaluators`. Those without a net use no device and are never reported."""
         self._stopped = stopped
         self._emit = emit
-        self._evaluators = [it for it in evaluators if it is not None]
+        self._evaluators = [player for player in evaluators if player is not None]
         self._to_compile: list[NamedEvaluator] = []
         self._compile_at = monotonic() + COMPILE_AFTER_S if may_compile else inf
 
     def __call__(self) -> bool:
-        """True when the job should end."""
-        if device := next((it.device_id for it in self._evaluators if it.device_id), ""):
-            self._to_compile = [it for it in self._evaluators if getattr(it.evaluator, "may_compile", False)]
+        """Report the device and compile the nets when that is due. Return whether the job should end."""
+        device = next((player.device_id for player in self._evaluators if player.device_id), "")
+        if device:
+            self._to_compile = [
+                player for player in self._evaluators if getattr(player.evaluator, "may_compile", False)
+            ]
             self._evaluators = []
             self._emit({"event": "device", "device": device})
         stopped = self._stopped()
@@ -50,6 +54,8 @@ class DeviceReporter:
         from ringrift_core.nn.autotune.compilation import compile_if_faster  # noqa: PLC0415 - imports torch
         from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
-        for evaluator in [it.evaluator for it in self._to_compile if isinstance(it.evaluator, NetEvaluator)]:
+        for evaluator in [
+            player.evaluator for player in self._to_compile if isinstance(player.evaluator, NetEvaluator)
+        ]:
             compile_if_faster(evaluator, self._stopped)
         self._compile_at = monotonic() + COMPILE_EVERY_S

@@ -19,14 +19,19 @@ from ringrift_core.config.environment import gpu_lease_path, is_background_train
 from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.jobs.runtime.selfplay_quota import PROCESSES_MAX, SelfplayProcessQuota
 
-POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
-LEASE_STEPS = 4  # a lease outlasts this many steps like the last one
+POLL_S = 0.02  # interval between checks of a lease, and the shortest between renewals
+LEASE_STEPS = 4  # a lease lasts this many times as long as the last step took
 LEASE_MIN_S = 0.25
 LEASE_MAX_S = 30.0
-DRAIN_S = 0.25  # for other processes to finish the batches that they have begun
+DRAIN_S = 0.25  # time for other processes to finish the batches that they have begun
 REST_RATIO = 4  # beside a run, matches rest this many times as long as they compute
 REST_MAX_S = 30.0  # a longer unit of work was spent loading or compiling, not on the GPU
-TRAINING, QUIET, TURN, SLOT = "training", "quiet", "turn", "slot"  # suffixes of a GPU's files
+
+# Suffixes of a GPU's files.
+TRAINING = "training"  # the lease of a training run
+QUIET = "quiet"  # the lease of a measurement
+TURN = "turn"  # the lock under which throttled jobs take turns
+SLOT = "slot"  # with a number: the lock of one selfplay process
 
 Item = TypeVar("Item")
 logger = logging.getLogger(__name__)
@@ -47,14 +52,17 @@ class GpuPriorityLease:
         return self.should_pause_slot(PROCESSES_MAX)
 
     def should_pause_slot(self, slot: int) -> bool:
-        """Whether the selfplay process in a slot must pause; an expiry from before the clock was set back is void."""
+        """Whether the selfplay process in a slot must pause."""
         if self._path is None:
             return False
         try:
             status = self._path.stat()
         except OSError:
             return False
-        return slot >= status.st_size and 0 < status.st_mtime - time() <= 2 * LEASE_MAX_S
+        quota = status.st_size
+        expires_in_s = status.st_mtime - time()
+        # An expiry too far ahead is void: it was written before the clock was set back.
+        return slot >= quota and 0 < expires_in_s <= 2 * LEASE_MAX_S
 
     def renew(self) -> None:
         """Take or extend the lease; call this before each step."""
@@ -129,7 +137,8 @@ class SelfplayPauser:
                 self.is_paused = False
                 yield games
                 while any(lease.should_pause_slot(slot) for lease in self._leases):
-                    self.is_paused, started = True, monotonic()
+                    self.is_paused = True
+                    started = monotonic()
                     sleep(POLL_S)
                     yield []
                     self._paused_s += monotonic() - started
@@ -137,7 +146,10 @@ class SelfplayPauser:
 
 @contextmanager
 def _claim_selfplay_slot() -> Iterator[int]:
-    """Number this process among the selfplay on its GPU; one that gets no lock is outside every quota."""
+    """Lock and yield the lowest free selfplay slot of this GPU.
+
+    If none can be locked, yield PROCESSES_MAX, which is outside every quota.
+    """
     for slot in range(PROCESSES_MAX):
         path = gpu_lease_path(f"{SLOT}{slot}")
         lock = None
@@ -151,7 +163,7 @@ def _claim_selfplay_slot() -> Iterator[int]:
 
 
 def _try_lock(path: Path) -> IO[bytes] | None:
-    """The file, locked until it is closed; None if another process has locked it."""
+    """Open a file and lock it until it is closed. Return None if another process has the lock."""
     with ExitStack() as stack, suppress(BlockingIOError):
         file = stack.enter_context(path.open("ab"))
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -176,16 +188,23 @@ class GpuYieldThrottle:
         self._resumed_at: float | None = None
 
     def __call__(self) -> bool:
-        """Wait for this job's next turn; True when the job should end."""
+        """Wait for this job's next turn. Return True when the job should end."""
+        # Rest in proportion to the unit of work that has just ended.
         if self._resumed_at is not None and (self._lock is not None or self._training.is_held()):
             now = monotonic()
             rest_until = now + min(REST_MAX_S, REST_RATIO * (now - self._resumed_at))
-            while (left_s := rest_until - monotonic()) > 0 and self._training.is_held() and not self._stopped():
+            while True:
+                left_s = rest_until - monotonic()
+                if left_s <= 0 or not self._training.is_held() or self._stopped():
+                    break
                 sleep(min(POLL_S, left_s))
             self.close()
             sleep(POLL_S)  # lets a waiting job take the lock
-        while not (stopping := self._stopped()) and not self._may_compute():
+
+        stopping = self._stopped()
+        while not stopping and not self._may_compute():
             sleep(POLL_S)
+            stopping = self._stopped()
         self._resumed_at = monotonic()
         return stopping
 

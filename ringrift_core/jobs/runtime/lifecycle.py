@@ -18,7 +18,7 @@ from time import monotonic
 from types import FrameType
 
 ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is due
-READER_EVERY_S = 1.0  # between two checks that the reports still have a reader
+READER_EVERY_S = 1.0  # interval between checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
 PR_SET_PDEATHSIG = 1  # prctl(2)
 
@@ -39,7 +39,7 @@ class JobControl:
         self._reported = self._checked = clock()
 
     def __call__(self) -> bool:
-        """Call this after each unit of work; True when the job should end."""
+        """Call this after each unit of work. Return True when the job should end."""
         self.beats += 1
         now = self._clock()
         if now - self._checked >= READER_EVERY_S:
@@ -65,7 +65,7 @@ class JobControl:
 
 
 def make_raise_if_stopped(stopped: Callable[[], bool]) -> Callable[[], None]:
-    """A callback for matches, called after each decision: raises JobStopped when the job should end."""
+    """Make a callback for matches that raises JobStopped once `stopped()` returns True."""
 
     def beat() -> None:
         if stopped():
@@ -75,7 +75,7 @@ def make_raise_if_stopped(stopped: Callable[[], bool]) -> Callable[[], None]:
 
 
 def is_stdout_closed() -> bool:
-    """True when standard output is a pipe without a reader; always False where only writing could show it."""
+    """Whether standard output is a pipe without a reader. Always False on systems without poll()."""
     if not hasattr(select, "poll"):
         return False
     pipe = select.poll()
@@ -84,14 +84,17 @@ def is_stdout_closed() -> bool:
 
 
 def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
-    """Have the kernel send SIGTERM when the parent ends; False if it cannot. Calls `on_orphaned` if it is too late."""
+    """Have the kernel send SIGTERM when the parent ends, and return whether that is possible.
+
+    `on_orphaned` is called if the parent ends before the request takes effect.
+    """
     if sys.platform != "linux":
         return False
     parent = os.getppid()
     try:
-        refused = ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
+        status = ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
     except (OSError, AttributeError):  # no such library, or one without the call
         return False
     if os.getppid() != parent:  # it ended before the call above, so no signal will come
         on_orphaned()
-    return int(refused) == 0
+    return int(status) == 0

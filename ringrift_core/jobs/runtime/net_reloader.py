@@ -14,26 +14,29 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 
-RETRY_S = 60.0  # after a net that could not be loaded, until the next attempt
+RETRY_S = 60.0  # wait before trying again to load a net that has failed
 
 logger = logging.getLogger(__name__)
 
 
 class NetReloader:
-    """Follows the link at the `model` of a spec, if it is one and other nets may continue the job's games."""
+    """Reloads the net when the link `spec.model` changes, if the spec lets other nets continue its games."""
 
     def __init__(self, spec: SelfplaySpec, key: ConfigKey) -> None:
         self._key = key
         self._device = spec.device
-        follows = spec.unfinished is not None and not spec.deterministic and Path(spec.model).is_symlink()
-        self._link = Path(spec.model) if follows else None
-        self.model = spec.model  # that plays now: a name or path, as in the spec
+        follows_link = spec.unfinished is not None and not spec.deterministic and Path(spec.model).is_symlink()
+        self._link = Path(spec.model) if follows_link else None
+        self.model = spec.model  # the name or path of the model that is playing
         self.model = self._read_link_target()
         self._failed_model = ""  # the latest net that could not be loaded
         self._retry_at = 0.0
 
     def reload_if_changed(self, current: NamedEvaluator) -> NamedEvaluator | None:
-        """The next net, if there is one that can be loaded; it may have taken over the evaluator of `current`."""
+        """Load and return the link's new net. Return None if it has not changed or cannot be loaded.
+
+        The new net may reuse the evaluator of `current`.
+        """
         model = self._read_link_target()
         if model == self.model or (model == self._failed_model and monotonic() < self._retry_at):
             return None
@@ -42,14 +45,15 @@ class NetReloader:
         except (RulesError, StorageError) as error:
             if model != self._failed_model:
                 logger.warning("the next net cannot be loaded, so %s keeps playing: %s", current.name, error)
-            self._failed_model, self._retry_at = model, monotonic() + RETRY_S
+            self._failed_model = model
+            self._retry_at = monotonic() + RETRY_S
             return None
         self.model = model
         self._failed_model = ""
         return evaluator
 
     def _read_link_target(self) -> str:
-        """Where the link points; the net that is playing now if the link is missing."""
+        """Return the link's target, or the current model if there is no link."""
         try:
             return self.model if self._link is None else str(self._link.parent / self._link.readlink())
         except OSError:  # the node has removed the folder of the job, which it is about to end
@@ -57,26 +61,26 @@ class NetReloader:
 
 
 def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
-    """Load the net at `model` in place of that of `current`; RulesError or StorageError if that fails.
+    """Load the net at `model` to replace `current`. Raises RulesError or StorageError if that fails.
 
-    A net of the same size takes over the evaluator, with what was measured for it and a trunk that was compiled for it.
-    For another size, the old net's GPU memory is released first.
+    A net of the same size reuses the evaluator, with its tuned settings and compiled trunk. For another size, the old
+    net's GPU memory is released first.
     """
     import torch  # noqa: PLC0415 - takes seconds to import
 
     from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator  # noqa: PLC0415
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
-    loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # so nothing is measured
-    before = current.evaluator
-    after = loaded.evaluator
-    if not isinstance(before, NetEvaluator) or not isinstance(after, NetEvaluator):
+    loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # these options skip the tuning
+    old_evaluator = current.evaluator
+    new_evaluator = loaded.evaluator
+    if not isinstance(old_evaluator, NetEvaluator) or not isinstance(new_evaluator, NetEvaluator):
         raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {current.name} is not a net")
     try:
-        if before.net.arch != after.net.arch:
-            before.release_gpu_memory()
+        if old_evaluator.net.arch != new_evaluator.net.arch:
+            old_evaluator.release_gpu_memory()
             return load_evaluator(model, key, device=device)
-        load_net_into_evaluator(before, after.net)
+        load_net_into_evaluator(old_evaluator, new_evaluator.net)
     except torch.OutOfMemoryError as error:
         raise StorageError(f"the GPU has too little free memory for {model}") from error
-    return replace(loaded, evaluator=before, batch=current.batch)
+    return replace(loaded, evaluator=old_evaluator, batch=current.batch)

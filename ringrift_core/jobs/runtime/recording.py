@@ -12,7 +12,7 @@ from ringrift_core.play.schemas import SeatInfo
 def open_game_recorder(
     spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()
 ) -> Iterator[GameRecorder | None]:
-    """A recorder that is closed when the block ends; None if no games are recorded. `players`: see GameRecorder."""
+    """Provide a recorder for games between `players`, or None if the spec does not ask for recording."""
     record = spec.record
     if record is None:
         yield None

@@ -7,8 +7,11 @@ it. So the run times its steps alone, then admits processes for as long as it ke
 from collections import deque
 
 SPEED_TARGET = 0.9
-WINDOW_S, WINDOW_STEPS = 0.2, 16  # at least, for one measurement; a GPU lags a step or two behind its process
-BASELINE_WINDOWS = 3  # the fastest of these is the speed alone, as some include a checkpoint or a wait
+# One measurement takes at least this long and this many steps, because a GPU lags a step or two behind its process.
+WINDOW_S = 0.2
+WINDOW_STEPS = 16
+# The speed without selfplay is the best of this many measurements, since some include a checkpoint or a wait.
+BASELINE_WINDOWS = 3
 CREDIT_MAX_S = 1.0
 PROCESSES_MAX = 64
 
@@ -20,8 +23,8 @@ class SelfplayProcessQuota:
         self.processes = 0
         self._window_at: float | None = None
         self._steps = 0
-        self._alone_s = deque[float](maxlen=BASELINE_WINDOWS)  # per step
-        self._credit_s = 0.0  # by which the run is ahead of its target; it pays for trying one process too many
+        self._alone_s = deque[float](maxlen=BASELINE_WINDOWS)  # recent step times without selfplay
+        self._credit_s = 0.0  # how far the run is ahead of its target; pays for trying one process too many
 
     def record_training_step(self, now: float) -> None:
         """Count a step that begins at `now`, in seconds."""
@@ -29,7 +32,8 @@ class SelfplayProcessQuota:
             self._window_at = now
             return
         self._steps += 1
-        if self._steps >= WINDOW_STEPS and (elapsed_s := now - self._window_at) >= WINDOW_S:
+        elapsed_s = now - self._window_at
+        if self._steps >= WINDOW_STEPS and elapsed_s >= WINDOW_S:
             self._adjust_quota(elapsed_s)
             self._window_at = now
             self._steps = 0
@@ -40,10 +44,14 @@ class SelfplayProcessQuota:
             self._alone_s.append(step_s)
         if len(self._alone_s) == 1:  # the first window includes the warm-up
             return
-        # without selfplay the run has its full speed, however slow the window was
+
+        # Compare the time that these steps would have taken alone with the target. Without selfplay the run counts as
+        # having its full speed, however slow the window was.
         work_s = self._steps * min(self._alone_s) if self.processes else elapsed_s
         gain_s = work_s - SPEED_TARGET * elapsed_s
         self._credit_s = max(-CREDIT_MAX_S - elapsed_s, min(CREDIT_MAX_S, self._credit_s + gain_s))
+
+        # Below the target, drop one process while there is credit, and a third of them once it is used up.
         if gain_s < 0:
             self.processes = self.processes - 1 if self._credit_s >= 0 else 2 * self.processes // 3
         elif self._credit_s >= 0:

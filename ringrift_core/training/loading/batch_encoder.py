@@ -37,21 +37,23 @@ class AugmentedBatchEncoder:
         self._encoder = PositionEncoder(board, net_version)
 
     def draw_symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
-        """One symmetry of the board for each sample, [samples]."""
-        drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
-        return drawn
+        """Draw a random symmetry of the board for each sample, [samples]."""
+        symmetries: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
+        return symmetries
 
     def draw_step_symmetries(self, count: int, seed: int, step: int) -> IntArray:
-        """The symmetries of a run's whole batch at a step, [samples]: a resumed run draws the same ones."""
+        """Draw the symmetries of the whole batch at a step, [samples]. A resumed run draws the same ones."""
         rng = np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step)))
         return self.draw_symmetries(count, rng)
 
     def encode(self, samples: TrainingSamples, symmetries: IntArray) -> BatchArrays:
-        """Map the samples by their symmetries; returns the fields of `NetInputs` and `TrainingTargets` as arrays."""
+        """Map the samples by their symmetries. Return the fields of `NetInputs` and `TrainingTargets` as arrays."""
         batch = GameBatch(self._board, self._variant, samples.states)
-        images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
+        mapped_states = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
         legal = RaggedIds(batch.map_ids(symmetries, samples.legal), samples.legal.offsets)
-        positions = Positions(self._board, self._variant.players, images, np.arange(len(samples)), legal)
+        positions = Positions(self._board, self._variant.players, mapped_states, np.arange(len(samples)), legal)
+
+        # Of the targets, only ownership has to move: the policy follows the order of the legal ids.
         ownership = np.zeros_like(samples.ownership)
         np.put_along_axis(ownership, self._board.symmetries[symmetries].astype(np.int64), samples.ownership, axis=1)
         return {
@@ -65,9 +67,9 @@ class AugmentedBatchEncoder:
 
 
 def sample_offsets(arrays: BatchArrays) -> IntArray:
-    """Where each sample of a batch begins among its legal ids, rays and members, and where they end, [3, samples + 1].
+    """Return the offsets of a batch's samples into its legal ids, rays and members, [3, samples + 1].
 
-    A batch can be split with it without reading anything back from the device.
+    With them, a batch can be split without reading anything back from the device.
     """
     ids = np.concatenate([[0], np.cumsum(arrays["counts"])])
     return np.stack([ids, np.searchsorted(arrays["rays"], ids), np.searchsorted(arrays["member_of"], ids)])

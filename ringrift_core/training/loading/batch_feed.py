@@ -1,4 +1,4 @@
-"""Supplies the batches of a run, prepared in its own process or by loader processes; the same either way.
+"""Supplies the batches of a run, prepared in its own process or by loader processes, with identical results.
 
 PyTorch's DataLoader is not suitable: its workers take turns by batch, so each would replay all blocks, and they pass
 tensors through /dev/shm, which is limited to 64 MB in many containers.
@@ -27,7 +27,7 @@ from ringrift_core.training.process_rank import Rank
 
 LOADER_COMMAND = ("-m", "ringrift_core.training.loader")
 SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
-END_S = 10.0  # for a loader that has closed its pipe to end
+END_S = 10.0  # how long to wait for a loader to exit after it has closed its pipe
 ERROR_BYTES_MAX = 1 << 16
 LOADERS_MAX = 4  # replaying takes three times as long as encoding, and only one loader encodes for the next steps
 
@@ -36,7 +36,7 @@ class LoaderPool:
     """Loader processes for one run; `with` starts and stops them."""
 
     def __init__(self, stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, count: int) -> None:
-        """Prepares what follows the stream's cursor; `step` is the number of the next step."""
+        """Configure `count` loaders to start at the stream's cursor. `step` is the number of the next step."""
         self._stream = stream
         self._builder = builder
         self._rank = rank
@@ -46,6 +46,7 @@ class LoaderPool:
         self._running = ExitStack()
 
     def __enter__(self) -> Self:
+        # Loader n reads the first step of its block from pipe n, and writes that of the next block to pipe n + 1.
         ring = [os.pipe() for _ in range(self._count)]
         try:
             send_int(ring[0][1], self._step)
@@ -58,8 +59,9 @@ class LoaderPool:
             self._running.close()
             raise
         finally:
-            for descriptor in (it for pipe in ring for it in pipe):
-                os.close(descriptor)
+            for read_end, write_end in ring:
+                os.close(read_end)
+                os.close(write_end)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -70,8 +72,8 @@ class LoaderPool:
         """Yield the batches of `SampleStream.batches`, moving the cursor of the stream in the same way."""
         stream = self._stream
         turn = 0
-        empty = 0
-        while empty < stream.blocks:
+        empty_blocks = 0
+        while empty_blocks < stream.blocks:
             loader = self._loaders[turn % self._count]
             start = stream.cursor
             number = start.batch
@@ -79,7 +81,7 @@ class LoaderPool:
                 number += 1
                 stream.cursor = replace(start, batch=number)
                 yield loader.read_batch(slot, self._builder)
-            empty = empty + 1 if slot == EMPTY_BLOCK else 0
+            empty_blocks = empty_blocks + 1 if slot == EMPTY_BLOCK else 0
             stream.cursor = stream.next_block_cursor(start)
             turn += 1
         raise stream.too_few_samples_error()
@@ -103,10 +105,13 @@ class LoaderPool:
 
 
 class LoaderProcessHandle:
-    """One loader, as the process that trains sees it."""
+    """The training process's handle on one loader process."""
 
     def __init__(self, spec: LoaderSpec, ring: tuple[int, int]) -> None:
-        """Start it, in its own group: a signal to the job's group makes the job save, which needs batches."""
+        """Start the loader.
+
+        It gets its own process group, because a signal to the job's group makes the job save, which needs batches.
+        """
         self._descriptor = create_memory_file("ringrift-batches")
         self._errors = create_memory_file("ringrift-errors")
         try:
@@ -127,11 +132,12 @@ class LoaderProcessHandle:
             os.close(self._errors)
             raise
         assert self._process.stdin is not None and self._process.stdout is not None  # noqa: PT018
-        self._acks, self._slots = self._process.stdin, self._process.stdout
+        self._acks = self._process.stdin
+        self._slots = self._process.stdout
         self._file = SharedBatchBuffer(self._descriptor)
 
     def wait_for_batch(self) -> int:
-        """Wait for the next batch; returns its slot, END or EMPTY_BLOCK. If the loader died, the error says why."""
+        """Wait for the next batch and return its slot, END or EMPTY_BLOCK. Raises if the loader is dead or stuck."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._slots, selectors.EVENT_READ)
             ready = selector.select(SILENT_S)
@@ -163,6 +169,7 @@ class LoaderProcessHandle:
         os.close(self._errors)
 
     def _exit_error(self) -> RingriftError:
+        """Build the error that explains why the loader has closed its pipe."""
         try:
             code = self._process.wait(END_S)
         except subprocess.TimeoutExpired:
@@ -174,7 +181,8 @@ class LoaderProcessHandle:
             name = signal.Signals(-code).name
             memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
             return TrainingError(f"the batch loader was killed by {name}{memory}")
-        return TrainingError(f"the batch loader exited with code {code}: {stderr.rpartition(chr(10))[2]}")
+        last_line = stderr.rpartition("\n")[2]
+        return TrainingError(f"the batch loader exited with code {code}: {last_line}")
 
 
 def choose_loader_count(device: torch.device, cores: int) -> int:
@@ -189,9 +197,10 @@ def choose_loader_count(device: torch.device, cores: int) -> int:
 def open_batch_feed(
     stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, loaders: int
 ) -> Iterator[Iterator[Batch]]:
-    """The rank's batches from the cursor of a stream on, without end; `step` is the number of the next one.
+    """Provide an endless iterator over this rank's batches, starting at the stream's cursor.
 
-    The cursor is moved past each batch before it is yielded. StorageError when a shard cannot be used.
+    `step` is the number of the next step. The cursor is moved past each batch before it is yielded. The iterator raises
+    StorageError if a shard cannot be used.
     """
     if loaders == 0:
         yield in_process_batches(stream, builder, rank, step)
@@ -201,9 +210,9 @@ def open_batch_feed(
 
 
 def in_process_batches(stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int) -> Iterator[Batch]:
-    """The batches, prepared in this process."""
+    """Yield this rank's batches, preparing them in this process."""
     for number, samples in enumerate(stream.batches(), start=step):
         symmetries = builder.draw_step_symmetries(len(samples), stream.seed, number)
-        mine = samples if rank.world_size == 1 else samples.select(np.arange(len(samples))[rank.batch_slice])
-        arrays = builder.encode(mine, symmetries[rank.batch_slice])
+        rank_samples = samples if rank.world_size == 1 else samples.select(np.arange(len(samples))[rank.batch_slice])
+        arrays = builder.encode(rank_samples, symmetries[rank.batch_slice])
         yield (*builder.to_device(arrays), sample_offsets(arrays))

@@ -9,7 +9,6 @@ resume a run.
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import groupby
-from operator import itemgetter
 
 import numpy as np
 import numpy.typing as npt
@@ -26,19 +25,20 @@ IntArray = npt.NDArray[np.int64]
 Float32Array = npt.NDArray[np.float32]
 
 SEGMENT_SAMPLES = 2_048  # about this many samples are replayed at a time
-BLOCK_CELLS = 1 << 22  # samples of a block times cells of the board: 65,536 on the smallest, 9,000 on the largest
+# A block has this many cells in all its samples: 65,536 samples on the smallest board, 9,000 on the largest.
+BLOCK_CELLS = 1 << 22
 BLOCK_BATCHES = 4  # a block has samples for at least this many batches, or is the whole window
 VALIDATION_PARTS = 20  # one game in 20, chosen by its id, is kept for validation
 VALIDATION_SAMPLES = 4_096
 WEIGHT_EVEN = 0.5  # part of the weight that is equal for all samples; the rest is proportional to surprise (KataGo)
 WEIGHT_MAX = 4.0
 ALL = slice(None)
-REPEATS_MAX = 8  # a position that is in more samples of a block, as in openings, has the weight of only this many
+REPEATS_MAX = 8  # all copies of a position in a block, as in openings, together weigh at most this many samples
 
 
 @dataclass(frozen=True, slots=True)
 class StreamCursor:
-    """The position of a run in its stream: numbers of the next batch, its block, and its pass."""
+    """The position of a run in its stream: the pass over the window, the block in it, and the next batch."""
 
     epoch: int = 0
     block: int = 0
@@ -72,20 +72,21 @@ class TrainingSamples:
         return len(self.states)
 
     def select(self, which: IntArray) -> "TrainingSamples":
-        """Some of the samples, which may repeat."""
+        """Return the samples at the indices `which`. An index may occur more than once."""
+        # Legal ids and policy are ragged. Shift each entry of the result back to its index in the source.
         sizes = np.diff(self.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
         entries = np.repeat(self.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
         return TrainingSamples(
-            self.states[which],
-            RaggedIds(self.legal.ids[entries], offsets),
-            self.policy[entries],
-            self.value[which],
-            self.ownership[which],
-            self.score[which],
-            self.finish[which],
-            self.surprise[which],
-            self.position[which],
+            states=self.states[which],
+            legal=RaggedIds(self.legal.ids[entries], offsets),
+            policy=self.policy[entries],
+            value=self.value[which],
+            ownership=self.ownership[which],
+            score=self.score[which],
+            finish=self.finish[which],
+            surprise=self.surprise[which],
+            position=self.position[which],
         )
 
 
@@ -95,15 +96,16 @@ class ShuffledBlock:
 
     samples: TrainingSamples
     draws: IntArray  # sample numbers, which may repeat
-    batch: int
+    batch: int  # samples per batch
 
     def __len__(self) -> int:
         """The number of full batches."""
         return len(self.draws) // self.batch
 
     def get_batch(self, number: int, which: slice = ALL) -> TrainingSamples:
-        """The samples of a batch, or some of them."""
-        return self.samples.select(self.draws[number * self.batch : (number + 1) * self.batch][which])
+        """Return batch `number` of the block, or only its slice `which`."""
+        indices = self.draws[number * self.batch : (number + 1) * self.batch]
+        return self.samples.select(indices[which])
 
 
 @dataclass(slots=True)
@@ -112,11 +114,11 @@ class SampleStream:
 
     store: ShardReader
     window: ReplayWindow
-    batch: int
+    batch: int  # samples per batch
     seed: int
-    root_share: float
+    root_share: float  # weight of the search's value in the value target; see `td_value_targets`
     cursor: StreamCursor = field(default_factory=StreamCursor)
-    blocks: int = field(init=False)  # in a pass
+    blocks: int = field(init=False)  # number of blocks in one pass
     _segments: list[ShardGameRange] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -128,13 +130,13 @@ class SampleStream:
     def batches(self) -> Iterator[TrainingSamples]:
         """Yield batches from the cursor on, without end; the cursor is moved past each batch before it is yielded.
 
-        StorageError when a shard is not what the window names, or the window has fewer samples than a batch.
+        Raises StorageError if a shard differs from the one that the window lists, or if no block fills a batch.
         """
-        empty = 0  # consecutive blocks without a full batch
-        while empty < self.blocks:
+        empty_blocks = 0  # consecutive blocks without a full batch
+        while empty_blocks < self.blocks:
             start = self.cursor
             block = self.load_block(start)
-            empty = 0 if len(block) else empty + 1
+            empty_blocks = 0 if len(block) else empty_blocks + 1
             for number in range(start.batch, len(block)):
                 self.cursor = replace(start, batch=number + 1)
                 yield block.get_batch(number)
@@ -142,13 +144,13 @@ class SampleStream:
         raise self.too_few_samples_error()
 
     def load_block(self, at: StreamCursor) -> "ShuffledBlock":
-        """Replay the block of a cursor and draw its samples; StorageError when a shard is not what the window names."""
+        """Replay the block at a cursor and draw its samples. Raises StorageError if a shard cannot be used."""
         samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
-        rng = self._make_rng(at.epoch, at.block + 1)
+        rng = self._make_rng(at.epoch, at.block + 1)  # number 0 shuffles the segments
         return ShuffledBlock(samples, draw_weighted_indices(samples, rng), self.batch)
 
     def next_block_cursor(self, at: StreamCursor) -> StreamCursor:
-        """The beginning of the next block."""
+        """Return the cursor at the start of the next block, which may begin a new pass."""
         return StreamCursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else StreamCursor(at.epoch + 1)
 
     def too_few_samples_error(self) -> StorageError:
@@ -164,7 +166,7 @@ class SampleStream:
         return [self._segments[number] for number in np.array_split(order, self.blocks)[block]]
 
     def validation_samples(self) -> TrainingSamples:
-        """Samples of games that are never trained on, the newest segments first."""
+        """Load about VALIDATION_SAMPLES samples from games that are never trained on, newest shards first."""
         parts: list[TrainingSamples] = []
         for samples in self._replay_segments(self._segments, validation=True):
             parts.append(samples)
@@ -173,23 +175,28 @@ class SampleStream:
         return concatenate_samples(parts)
 
     def _load_training_samples(self, segments: list[ShardGameRange]) -> TrainingSamples:
-        """The samples for training in some segments, in their order; each shard is read once and then forgotten."""
+        """Load the training samples of some segments, in the order of the segments."""
+        # Replay in order of shard, so that each shard is read only once. Then restore the order.
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
-        replayed = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
-        return concatenate_samples([samples for _, samples in sorted(replayed, key=itemgetter(0))])
+        parts = self._replay_segments([segments[number] for number in order], validation=False)
+        part_by_number = dict(zip(order, parts, strict=True))
+        return concatenate_samples([part_by_number[number] for number in range(len(segments))])
 
     def _replay_segments(self, segments: Iterable[ShardGameRange], *, validation: bool) -> Iterator[TrainingSamples]:
-        """Yield the samples of each segment; a shard is read once for all of its segments that follow each other."""
-        for _, group in groupby(segments, key=lambda it: it.shard.sha256):
-            same = list(group)
-            named = same[0].shard
-            shard = self.store.read(named)
-            is_held_out = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
-            is_held_out[list(named.duplicates)] = not validation
-            for segment in same:
+        """Yield the validation or training samples of each segment. Adjacent segments of a shard share one read."""
+        for _, group in groupby(segments, key=lambda segment: segment.shard.sha256):
+            shard_segments = list(group)
+            entry = shard_segments[0].shard
+            shard = self.store.read(entry)
+            root_share = self.root_share if entry.searched_by_net else 0.0
+            is_validation_game = np.array([int(game, 16) % VALIDATION_PARTS == 0 for game in shard.game_ids()])
+            # Duplicate games are used for neither purpose, so put them in the set that is not being loaded.
+            is_validation_game[list(entry.duplicates)] = not validation
+
+            for segment in shard_segments:
                 samples = shard.samples(segment.first, segment.last)
-                wanted = np.flatnonzero(is_held_out[samples.row_of[:, 0]] == validation)
-                yield add_training_targets(samples, self.root_share if named.searched_by_net else 0.0).select(wanted)
+                indices = np.flatnonzero(is_validation_game[samples.row_of[:, 0]] == validation)
+                yield add_training_targets(samples, root_share).select(indices)
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))
@@ -207,58 +214,65 @@ def split_into_segments(shard: WindowShard) -> list[ShardGameRange]:
 
 
 def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples:
-    """Add the training targets to a shard's samples; `root_share` as for `td_value_targets`."""
+    """Add the training targets to a shard's samples. `root_share` is passed to `td_value_targets`."""
     return TrainingSamples(
-        samples.states,
-        samples.legal,
-        samples.policy,
-        td_value_targets(samples, root_share),
-        samples.ownership,
-        samples.score,
-        win_within_rounds_targets(samples),
-        samples.surprise,
-        samples.states.astype(np.int64) @ hash_multipliers(samples.states.shape[1]),
+        states=samples.states,
+        legal=samples.legal,
+        policy=samples.policy,
+        value=td_value_targets(samples, root_share),
+        ownership=samples.ownership,
+        score=samples.score,
+        finish=win_within_rounds_targets(samples),
+        surprise=samples.surprise,
+        position=samples.states.astype(np.int64) @ hash_multipliers(samples.states.shape[1]),
     )
 
 
 def win_within_rounds_targets(samples: Samples) -> Float32Array:
-    """1 where a seat has won within so many rounds, counted from this turn; [R, players, FINISH_ROUNDS]."""
-    turns = samples.win.shape[1] * np.array(FINISH_ROUNDS)
+    """Return 1 where a seat wins within each horizon of FINISH_ROUNDS, else 0, [R, players, horizons]."""
+    turns = samples.win.shape[1] * np.array(FINISH_ROUNDS)  # a round has one turn per player
     targets: Float32Array = samples.win[:, :, None] * (samples.turns_left[:, None, None] < turns)
     return targets
 
 
 def td_value_targets(samples: Samples, root_share: float) -> Float32Array:
-    """Temporal-difference targets, [R, players]: `root_share` of a sample's root value, the rest the next one's target.
+    """Compute temporal-difference value targets, [R, players].
 
-    The winner follows the last sample of a game. So a position is evaluated by what the search found in the decisions
-    after it, and less by the end of the game, which says little about the positions long before.
+    Within a game, target[t] = root_share * root_value[t] + (1 - root_share) * target[t + 1], and the target after the
+    last sample is the winner. So a position is valued mostly by what the search found in the next decisions, and less
+    by the end of the game, which says little about positions long before it.
     """
     if root_share == 0 or not len(samples):
         return samples.win
-    values = np.zeros_like(samples.win)  # by agent, because the mover changes from sample to sample
-    after = np.zeros_like(samples.win)
+
+    # Work by agent, because the relative seats change with the player to move.
+    values = np.zeros_like(samples.win)
+    winners = np.zeros_like(samples.win)
     np.put_along_axis(values, samples.agents, samples.root_value, axis=1)
-    np.put_along_axis(after, samples.agents, samples.win, axis=1)
+    np.put_along_axis(winners, samples.agents, samples.win, axis=1)
+
+    # Walk backwards through all games at once, starting at the last sample of each.
     game = samples.row_of[:, 0]
-    indices = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))  # the last one of each game
-    following = after[indices]
+    indices = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))
+    next_targets = winners[indices]
     while len(indices):
-        values[indices] = following = root_share * values[indices] + (1 - root_share) * following
+        next_targets = root_share * values[indices] + (1 - root_share) * next_targets
+        values[indices] = next_targets
         has_previous = (indices > 0) & (game[indices - 1] == game[indices])
         indices = indices[has_previous] - 1
-        following = following[has_previous]
+        next_targets = next_targets[has_previous]
+
     targets: Float32Array = np.take_along_axis(values, samples.agents, axis=1)
     return targets
 
 
 def hash_multipliers(words: int) -> IntArray:
-    """Random odd factors, [words]; the sum of their products with the words of a state is its hash."""
+    """Return fixed random odd factors, [words]. Their dot product with a state is the state's hash."""
     return np.random.Generator(np.random.Philox(key=words)).integers(0, 1 << 62, words) * 2 + 1
 
 
 def concatenate_samples(parts: list[TrainingSamples]) -> TrainingSamples:
-    """Concatenate samples."""
+    """Join several sets of samples, keeping their order."""
     starts = np.cumsum([0, *(len(part.legal.ids) for part in parts)])
     offsets = [part.legal.offsets[:-1] + start for part, start in zip(parts, starts, strict=False)]
     return TrainingSamples(
@@ -275,21 +289,28 @@ def concatenate_samples(parts: list[TrainingSamples]) -> TrainingSamples:
 
 
 def sampling_weights(samples: TrainingSamples) -> Float32Array:
-    """The expected number of times that each sample is drawn, [R]: more with surprise, less for repeated positions."""
+    """Return the expected number of times that each sample is drawn in one pass, [R]."""
     if not len(samples):
         return np.zeros(0, np.float32)
+
+    # Favour the samples at which the search disagreed with the prior.
     mean = float(samples.surprise.mean())
     surprise = samples.surprise / mean if mean > 0 else np.ones(len(samples), np.float32)
     weights = np.minimum(WEIGHT_EVEN + (1 - WEIGHT_EVEN) * surprise, WEIGHT_MAX)
+
+    # Scale down positions that occur more than REPEATS_MAX times.
     _, position, counts = np.unique(samples.position, return_inverse=True, return_counts=True)
-    capped: Float32Array = (weights * np.minimum(1.0, REPEATS_MAX / counts[position])).astype(np.float32)
-    return capped
+    capped_weights: Float32Array = (weights * np.minimum(1.0, REPEATS_MAX / counts[position])).astype(np.float32)
+    return capped_weights
 
 
 def draw_weighted_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
-    """Sample numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
+    """Return shuffled sample indices, each repeated according to its weight.
+
+    A weight of 2.3 means twice, and a third time with probability 0.3.
+    """
     weights = sampling_weights(samples)
-    times = np.floor(weights).astype(np.int64)
-    times += rng.random(len(weights)) < weights - times
-    numbers: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), times))
+    repeats = np.floor(weights).astype(np.int64)
+    repeats += rng.random(len(weights)) < weights - repeats
+    numbers: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), repeats))
     return numbers

@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from math import prod
+from math import ceil, prod
 from typing import Any, Self
 
 import numpy as np
@@ -22,9 +22,9 @@ import numpy.typing as npt
 
 from ringrift_core.errors import InvariantError
 
-ALIGNED_BYTES = 64  # each array begins at a multiple of it
-SLOT_BYTES = 1 << 34  # from one slot to the next; only what is written takes memory
-HEADER_BYTES = 4096  # for the layout, before the arrays
+ALIGNED_BYTES = 64  # each array begins at a multiple of this
+SLOT_BYTES = 1 << 34  # distance between slots in the file; only what is written takes memory
+HEADER_BYTES = 4096  # space for the layout at the start of a slot
 MFD_CLOEXEC = 1
 
 logger = logging.getLogger(__name__)
@@ -36,7 +36,7 @@ class ArraySpan:
 
     dtype: str
     shape: tuple[int, ...]
-    first: int  # byte
+    first: int  # offset in bytes
 
     @property
     def end(self) -> int:
@@ -53,7 +53,7 @@ class BufferLayout:
     @classmethod
     def for_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
         """A layout for these arrays."""
-        return cls.from_shapes({name: (it.dtype.str, it.shape) for name, it in arrays.items()})
+        return cls.from_shapes({name: (array.dtype.str, array.shape) for name, array in arrays.items()})
 
     @classmethod
     def from_shapes(cls, shapes: Mapping[str, tuple[str, tuple[int, ...]]]) -> Self:
@@ -61,22 +61,24 @@ class BufferLayout:
         spans = {}
         first = 0
         for name, (dtype, shape) in shapes.items():
-            spans[name] = span = ArraySpan(dtype, tuple(shape), first)
-            first = -(-span.end // ALIGNED_BYTES) * ALIGNED_BYTES
+            spans[name] = ArraySpan(dtype, tuple(shape), first)
+            first = ceil(spans[name].end / ALIGNED_BYTES) * ALIGNED_BYTES
         return cls(spans)
 
     @cached_property
     def size_bytes(self) -> int:
         """The size of the block."""
-        return max((it.end for it in self.spans.values()), default=0)
+        return max((span.end for span in self.spans.values()), default=0)
 
     def array_views(self, block: npt.NDArray[np.uint8]) -> dict[str, npt.NDArray[Any]]:
         """The arrays in a block, sharing its memory."""
-        return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.spans.items()}
+        return {
+            name: block[span.first : span.end].view(span.dtype).reshape(span.shape) for name, span in self.spans.items()
+        }
 
     def to_json(self) -> bytes:
         """The layout as JSON."""
-        return json.dumps({name: (it.dtype, it.shape) for name, it in self.spans.items()}).encode()
+        return json.dumps({name: (span.dtype, span.shape) for name, span in self.spans.items()}).encode()
 
     @classmethod
     def from_json(cls, content: bytes) -> Self:
@@ -91,7 +93,7 @@ class SharedBatchBuffer:
         self._file = descriptor
 
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
-        """Write a batch; returns its size in bytes."""
+        """Write a batch. Return its size in bytes."""
         layout = BufferLayout.for_arrays(arrays)
         first = slot * SLOT_BYTES
         self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
@@ -106,12 +108,12 @@ class SharedBatchBuffer:
 
     def read(self, slot: int, block: npt.NDArray[np.uint8]) -> None:
         """Fill a block of the layout's size with the arrays of the batch in a slot."""
-        done = 0
-        while done < len(block):  # a single call reads at most 2 GiB
-            count = self._read_into(block[done:].data, slot * SLOT_BYTES + HEADER_BYTES + done)
+        bytes_read = 0
+        while bytes_read < len(block):  # a single call reads at most 2 GiB
+            count = self._read_into(block[bytes_read:].data, slot * SLOT_BYTES + HEADER_BYTES + bytes_read)
             if count == 0:
-                raise InvariantError(f"slot {slot} of the batch file ends after {done} of {len(block)} bytes")
-            done += count
+                raise InvariantError(f"slot {slot} of the batch file ends after {bytes_read} of {len(block)} bytes")
+            bytes_read += count
 
     def _read_into(self, buffer: memoryview, offset: int) -> int:
         if hasattr(os, "preadv"):  # saves a copy
@@ -120,15 +122,15 @@ class SharedBatchBuffer:
         buffer[: len(content)] = content
         return len(content)
 
-    def _write_at(self, first: int, content: bytes | memoryview) -> None:
-        done = 0
+    def _write_at(self, offset: int, content: bytes | memoryview) -> None:
+        bytes_written = 0
         content = memoryview(content)
-        while done < len(content):
-            done += os.pwrite(self._file, content[done:], first + done)
+        while bytes_written < len(content):
+            bytes_written += os.pwrite(self._file, content[bytes_written:], offset + bytes_written)
 
 
 def create_memory_file(name: str) -> int:
-    """The descriptor of a new anonymous file in memory; a temporary file where the system has none."""
+    """Create an anonymous file in memory and return its descriptor. Failing that, warn and use a temporary file."""
     try:
         return _memfd_create(name)
     except OSError as error:

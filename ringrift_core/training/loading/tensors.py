@@ -23,10 +23,10 @@ class TrainingTargets:
     value: Tensor  # float32 [B, players] probability that the seat wins
     ownership: Tensor  # int64 [B, cells] owner at the end: 0 for nobody, else the seat + 1
     score: Tensor  # float32 [B, players, 2] final score, as in Samples.score
-    finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins that soon
+    finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins within that many rounds
 
 
-Batch = tuple[NetInputs, TrainingTargets, IntArray]  # the last one: `sample_offsets`, in this process's memory
+Batch = tuple[NetInputs, TrainingTargets, IntArray]  # inputs, targets, and their `sample_offsets` in host memory
 
 
 class BatchTensorBuilder(AugmentedBatchEncoder):
@@ -41,7 +41,7 @@ class BatchTensorBuilder(AugmentedBatchEncoder):
         return self.to_device(self.encode(samples, symmetries))
 
     def to_device(self, arrays: BatchArrays) -> tuple[NetInputs, TrainingTargets]:
-        """The arrays of a batch as tensors on the device."""
+        """Turn the arrays of a batch into tensors on the device."""
         if self._device.type == "cpu":
             return split_inputs_targets({name: torch.from_numpy(array) for name, array in arrays.items()})
         layout = BufferLayout.for_arrays(arrays)
@@ -51,11 +51,11 @@ class BatchTensorBuilder(AugmentedBatchEncoder):
         return self.copy_to_device(block, layout)
 
     def allocate_buffer(self, layout: BufferLayout) -> Tensor:
-        """Memory for a block of arrays, pinned if the device is a GPU."""
+        """Allocate host memory for a block of arrays, pinned if the device is a GPU."""
         return torch.empty(layout.size_bytes, dtype=torch.uint8, pin_memory=self._device.type == "cuda")
 
     def copy_to_device(self, block: Tensor, layout: BufferLayout) -> tuple[NetInputs, TrainingTargets]:
-        """A filled block as tensors on the device, by one copy whose end is not waited for.
+        """Start one asynchronous copy of a filled block to the device, and return tensors that view it there.
 
         The copy is on the stream that computes, so the kernels of a step follow it. PyTorch reuses pinned memory only
         after the copies from it are done, so the block needs no further reference.
@@ -63,12 +63,13 @@ class BatchTensorBuilder(AugmentedBatchEncoder):
         on_device = block.to(self._device, non_blocking=True)
         tensors = {}
         for name, span in layout.spans.items():
-            kind = torch.from_numpy(np.empty(0, span.dtype)).dtype
-            tensors[name] = on_device[span.first : span.end].view(kind).view(span.shape)
+            dtype = torch.from_numpy(np.empty(0, span.dtype)).dtype
+            tensors[name] = on_device[span.first : span.end].view(dtype).view(span.shape)
         return split_inputs_targets(tensors)
 
 
 def split_inputs_targets(tensors: dict[str, Tensor]) -> tuple[NetInputs, TrainingTargets]:
-    """Tensors by name as inputs and targets."""
-    inputs, targets = ({it.name: tensors[it.name] for it in fields(kind)} for kind in (NetInputs, TrainingTargets))
+    """Sort named tensors into the net's inputs and the training targets."""
+    inputs = {field.name: tensors[field.name] for field in fields(NetInputs)}
+    targets = {field.name: tensors[field.name] for field in fields(TrainingTargets)}
     return NetInputs(**inputs), TrainingTargets(**targets)

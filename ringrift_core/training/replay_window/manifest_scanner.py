@@ -23,10 +23,10 @@ from ringrift_core.training.replay_window.shard_selector import ShardSelector, n
 
 @dataclass(slots=True)
 class ScannedShard:
-    """A shard and the paths of its copies; its manifest is kept without the parts, since there may be very many."""
+    """A shard and the paths of its copies. To save memory, its manifest is kept without the list of parts."""
 
     manifest: ShardManifest
-    parts: frozenset[str]  # names of those parts that are still in the folders
+    parts: frozenset[str]  # for a merged shard, the names of its parts that are still in the folders
     paths: list[Path] = field(default_factory=list)
 
     @property
@@ -46,14 +46,14 @@ class ScannedShard:
 
 
 class ShardScanner:
-    """The shards of a configuration; StorageError when a folder cannot be listed.
+    """Finds the shards of one configuration. Raises StorageError if a folder cannot be listed.
 
-    Shards of other configurations are skipped. Those with a manifest that cannot be used are `refused`.
+    Shards of other configurations are skipped. Those with an unusable manifest are listed in `refused`.
     """
 
     def __init__(self, folders: Iterable[Path], key: ConfigKey) -> None:
         self._key = key
-        self.refused: dict[Path, str] = {}  # with the reason
+        self.refused: dict[Path, str] = {}  # the reason for each refused shard
         self._unread: dict[str, list[Path]] = {}  # the folders that have a shard, by its name
         self._scanned: dict[str, ScannedShard] = {}
         for folder in folders:
@@ -61,13 +61,13 @@ class ShardScanner:
                 self._unread.setdefault(stem, []).append(folder)
         self._names = frozenset(self._unread)
         for stem in [stem for stem in self._unread if not STEM.fullmatch(stem)]:
-            self._scan_shard(stem)  # it is refused: the names of the others are their digests
+            self._scan_shard(stem)  # refuse it now, because the selector needs names that are digests
 
     @property
     def scanned_shards(self) -> list[ScannedShard]:
-        """The shards that were read, without those that a merged one of them has replaced."""
-        merged = {stem for it in self._scanned.values() for stem in it.parts}
-        return [it for stem, it in self._scanned.items() if stem not in merged]
+        """The shards read so far, except the parts of a merged shard that is among them."""
+        merged_stems = {stem for shard in self._scanned.values() for stem in shard.parts}
+        return [shard for stem, shard in self._scanned.items() if stem not in merged_stems]
 
     def read_all_manifests(self) -> None:
         """Read every manifest."""
@@ -75,18 +75,24 @@ class ShardScanner:
             self._scan_shard(stem)
 
     def iter_by_priority(self, selector: ShardSelector) -> Iterator[ScannedShard]:
-        """Yield what `ShardSelector.order_by_priority` would for all shards, and read manifests as they are needed."""
-        for drawn in (True, False):
-            scanned = (it for stem, it in self._scanned.items() if selector.is_shard_sampled(stem) is drawn)
-            ready = [(newest_first_key(it), it) for it in scanned]
+        """Yield all shards in the order of `ShardSelector.order_by_priority`, reading manifests only as needed."""
+        for is_sampled in (True, False):
+            ready = [
+                (newest_first_key(shard), shard)
+                for stem, shard in self._scanned.items()
+                if selector.is_shard_sampled(stem) is is_sampled
+            ]
             heapify(ready)
-            stems = [stem for stem in self._unread if selector.is_shard_sampled(stem) is drawn]
+            stems = [stem for stem in self._unread if selector.is_shard_sampled(stem) is is_sampled]
             unread = sorted((self._manifest_mtime(stem), stem) for stem in stems)
+
             while ready or unread:
+                # A shard is no newer than its manifest's file. Read on until no unread shard can be the newest.
                 while unread and (not ready or ready[0][1].at <= unread[-1][0]):
-                    it = self._scan_shard(unread.pop()[1])
-                    if it is not None:
-                        heappush(ready, (newest_first_key(it), it))
+                    _, stem = unread.pop()
+                    shard = self._scan_shard(stem)
+                    if shard is not None:
+                        heappush(ready, (newest_first_key(shard), shard))
                 if ready:
                     yield heappop(ready)[1]
 
@@ -99,7 +105,7 @@ class ShardScanner:
         return max(times)
 
     def _scan_shard(self, stem: str) -> ScannedShard | None:
-        """Read the manifests of a shard's copies; None when none of them can be used."""
+        """Read the manifests of a shard's copies. Return None when none of them can be used."""
         for folder in self._unread.pop(stem):
             path = folder / f"{stem}{ARRAYS_SUFFIX}"
             manifest = self._read_usable_manifest(path)
@@ -107,14 +113,16 @@ class ShardScanner:
                 continue
             parts = self._names.intersection(part.stem for part in manifest.parts)
             manifest = replace(manifest, parts=())
-            it = self._scanned.setdefault(stem, ScannedShard(manifest, parts))
-            if it.paths:
-                it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.to_json()))
-            it.paths.append(path)
+            shard = self._scanned.setdefault(stem, ScannedShard(manifest, parts))
+            if shard.paths:  # copies may have different manifests; keep the oldest, whatever the order of the folders
+                shard.manifest = min(
+                    shard.manifest, manifest, key=lambda copy: (copy.header.created_at, copy.to_json())
+                )
+            shard.paths.append(path)
         return self._scanned.get(stem)
 
     def _read_usable_manifest(self, path: Path) -> ShardManifest | None:
-        """The manifest of a shard of our configuration, None when it has another one or is refused."""
+        """Read a shard's manifest. Return None if it is refused or belongs to another configuration."""
         try:
             manifest = read_manifest(path)
         except ShardError as error:
@@ -123,9 +131,9 @@ class ShardScanner:
         if manifest.header.config_key != self._key:
             return None
         if manifest.rules_digest != RULES_DIGEST:
-            theirs = manifest.rules_digest[:16]
-            ours = RULES_DIGEST[:16]
-            self.refused[path] = f"played under rules {theirs}, but this version has {ours}"
+            shard_rules = manifest.rules_digest[:16]
+            own_rules = RULES_DIGEST[:16]
+            self.refused[path] = f"played under rules {shard_rules}, but this version has {own_rules}"
         elif manifest.counts.samples == 0:
             self.refused[path] = "none of its rows has a policy target"
         elif path.stem != manifest.stem:
@@ -136,7 +144,7 @@ class ShardScanner:
 
 
 def error_without_path(path: Path, error: StorageError) -> str:
-    """The error in a shard without its folder, because the digest of a window covers this text."""
+    """Return an error's text without the shard's path, which would otherwise affect the digest of the window."""
     text = str(error)
     for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX):
         text = text.removeprefix(f"{path.with_suffix(ending)}: ")
@@ -144,7 +152,7 @@ def error_without_path(path: Path, error: StorageError) -> str:
 
 
 def _list_shard_names(folder: Path) -> Iterator[str]:
-    """The names of the shards in a folder: other JSON files are neither named like one nor have arrays next to them."""
+    """Yield the names of a folder's shards: the JSON files that are named like a shard or have arrays."""
     try:
         names = frozenset(os.listdir(folder))
     except OSError as error:

@@ -37,7 +37,7 @@ class SelectableShard(Protocol):
 
     @property
     def parts(self) -> Collection[str]:
-        """Names of the shards whose games it has taken over."""
+        """For a merged shard, the names of the shards that it was made from."""
 
 
 class SamplingSettings(Protocol):
@@ -49,7 +49,7 @@ class SamplingSettings(Protocol):
 
     @property
     def steps(self) -> int:
-        """How many steps it makes; 0: as many as its samples allow."""
+        """The number of steps, or 0 for as many as the samples allow."""
 
     @property
     def batch(self) -> int:
@@ -57,11 +57,11 @@ class SamplingSettings(Protocol):
 
     @property
     def rows_made(self) -> int:
-        """Samples ever made in the whole cluster; 0: those in the run's folders."""
+        """The number of samples ever made in the cluster, or 0 to count those in the run's folders."""
 
     @property
     def recent_window(self) -> bool:
-        """Whether it draws only from the newest samples, which successive runs on fixed games would overfit."""
+        """Whether the run draws only from the newest samples. Repeated runs on fixed games would overfit those."""
 
 
 Shard = TypeVar("Shard", bound=SelectableShard)
@@ -69,10 +69,10 @@ Shard = TypeVar("Shard", bound=SelectableShard)
 
 @dataclass(frozen=True)
 class ShardSelector:
-    """Selects the shards of a run that draws `samples_drawn`; 0: as many as allowed, so it reads the whole window."""
+    """Selects the shards that a run reads from its replay window."""
 
-    rows_made: int  # ever, in the whole cluster
-    samples_drawn: int = 0
+    rows_made: int  # samples ever made in the whole cluster
+    samples_drawn: int = 0  # steps times batch size; with 0 the run reads the whole window
     seed: int = 0
     recent_window: bool = False
 
@@ -90,11 +90,11 @@ class ShardSelector:
 
     @cached_property
     def window_samples(self) -> int:
-        """The samples of the window. A small one has all samples, also those that were not counted yet."""
-        whole = replay_window_size(max(self.rows_made, WINDOW_MIN))
+        """The size of the window. It assumes at least WINDOW_MIN samples, to include those not yet counted."""
+        full_size = replay_window_size(max(self.rows_made, WINDOW_MIN))
         if self.recent_window and self.samples_drawn:
-            return min(whole, recent_window_size(self.rows_made, self.samples_drawn))
-        return whole
+            return min(full_size, recent_window_size(self.rows_made, self.samples_drawn))
+        return full_size
 
     @cached_property
     def _seed_hash(self) -> int:
@@ -102,17 +102,18 @@ class ShardSelector:
 
     @cached_property
     def _sampling_hash_threshold(self) -> int:
-        """The part of all names that is drawn: that of the window's samples which the run reads."""
+        """The hash below which a shard is sampled. Its share of all hashes is the share of the window to read."""
         return (self.samples_to_read << STEM_BITS) // self.window_samples
 
     def is_shard_sampled(self, stem: str) -> bool:
-        """Whether the shard of this name is drawn; others are taken only if the drawn ones have too few samples."""
-        return int(stem, 16) ^ self._seed_hash < self._sampling_hash_threshold
+        """Whether the seed picks the shard with this name. Others are used only if these have too few samples."""
+        shard_hash = int(stem, 16) ^ self._seed_hash
+        return shard_hash < self._sampling_hash_threshold
 
     def order_by_priority(self, shards: Collection[Shard]) -> Iterator[Shard]:
-        """Yield shards in the order in which a run takes them: the drawn ones, then the others, newest first."""
-        for drawn in (True, False):
-            group = (it for it in shards if self.is_shard_sampled(it.sha256[:STEM_DIGITS]) is drawn)
+        """Yield shards in the order in which a run takes them: sampled ones, then the others, each newest first."""
+        for is_sampled in (True, False):
+            group = (shard for shard in shards if self.is_shard_sampled(shard.sha256[:STEM_DIGITS]) is is_sampled)
             yield from sorted(group, key=newest_first_key)
 
     def select_shards(
@@ -122,23 +123,23 @@ class ShardSelector:
 
         Skips those that fail `is_sound`, and those whose games a merged one has taken over.
         """
-        chosen = list[Shard]()
+        selection = list[Shard]()
         samples = 0
-        merged = set[str]()
+        merged_stems = set[str]()
         for shard in ordered:
-            if shard.sha256[:STEM_DIGITS] in merged or not is_sound(shard):
+            if shard.sha256[:STEM_DIGITS] in merged_stems or not is_sound(shard):
                 continue
-            chosen.append(shard)
-            merged.update(shard.parts)
+            selection.append(shard)
+            merged_stems.update(shard.parts)
             samples += shard.rows
             if samples >= self.samples_to_read:
                 break
-        return sorted(chosen, key=newest_first_key)
+        return sorted(selection, key=newest_first_key)
 
 
 WHOLE_WINDOW = ShardSelector(rows_made=0)
 
 
 def newest_first_key(shard: SelectableShard) -> tuple[int, bool, str]:
-    """The sort key; a merged shard comes before its parts, the newest of which is as old as itself."""
+    """Return the key that sorts shards newest first. At equal times, a merged shard comes before its parts."""
     return -shard.at, not shard.parts, shard.sha256

@@ -18,18 +18,18 @@ from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, error_without_path
 
-GAMES_MIN = 50  # fewer games show no pattern
-WIN_SHARE_MAX = 0.9  # of one agent
-CHOICES_MIN = 10  # choices in the median game
-SAMPLES_MIN = 200  # fewer policy targets are not checked
-SOFT_SHARE_MIN = 0.05  # of policy targets that give weight to more than one decision
+GAMES_MIN = 50  # wins and lengths are checked only in shards with at least this many games
+WIN_SHARE_MAX = 0.9  # no agent may win a larger share of the games
+CHOICES_MIN = 10  # the median game must have at least this many choices
+SAMPLES_MIN = 200  # policy targets are checked only in shards with at least this many
+SOFT_SHARE_MIN = 0.05  # at least this share of the policy targets must cover more than one decision
 
 
 class ShardValidator:
     """Decides which shards are fit to train on, and finds games that are in several of them."""
 
     def __init__(self, pool: Executor, cores: int) -> None:
-        self.duplicates: dict[str, tuple[int, ...]] = {}  # of each fit shard, by digest
+        self.duplicates: dict[str, tuple[int, ...]] = {}  # indices of the repeated games in each fit shard, by digest
         self.refused: dict[str, tuple[str, str]] = {}  # file and reason of the unfit ones, by digest
         self._seen_games: set[str] = set()
         self._pool = pool
@@ -38,36 +38,36 @@ class ShardValidator:
 
     def iter_validating_ahead(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
         """Yield shards, and let the other cores check the next ones meanwhile."""
-        next_ones = deque[ScannedShard]()
-        for it in shards:
-            self._checks[it.sha256] = self._pool.submit(_verify_and_list_games, it)
-            next_ones.append(it)
-            if len(next_ones) == self._cores:
-                yield next_ones.popleft()
-        yield from next_ones
+        pending = deque[ScannedShard]()
+        for shard in shards:
+            self._checks[shard.sha256] = self._pool.submit(_verify_and_list_games, shard)
+            pending.append(shard)
+            if len(pending) == self._cores:
+                yield pending.popleft()
+        yield from pending
 
-    def is_usable(self, it: ScannedShard) -> bool:
+    def is_usable(self, shard: ScannedShard) -> bool:
         """Whether a shard is fit, and has a game that the shards before it do not have."""
         try:
-            games = self._checks.pop(it.sha256).result()
+            games = self._checks.pop(shard.sha256).result()
             duplicates = tuple(number for number, game in enumerate(games) if self._check_and_mark_seen(game))
             if len(duplicates) == len(games):
                 raise StorageError("all its games are also in newer shards")  # noqa: TRY301 - as the other faults
         except StorageError as error:
-            self.refused[it.sha256] = it.paths[0].name, error_without_path(it.paths[-1], error)
+            self.refused[shard.sha256] = shard.paths[0].name, error_without_path(shard.paths[-1], error)
             return False
-        self.duplicates[it.sha256] = duplicates
+        self.duplicates[shard.sha256] = duplicates
         return True
 
     def _check_and_mark_seen(self, game: str) -> bool:
-        known = game in self._seen_games
+        was_seen = game in self._seen_games
         self._seen_games.add(game)
-        return known
+        return was_seen
 
 
-def _verify_and_list_games(it: ScannedShard) -> list[str]:
-    """Replay a shard and return the ids of its games; StorageError when it is unfit for training."""
-    shard = read_first_intact_copy(it.paths)
+def _verify_and_list_games(scanned: ScannedShard) -> list[str]:
+    """Replay a shard and return the ids of its games. Raises StorageError if it is unfit for training."""
+    shard = read_first_intact_copy(scanned.paths)
     shard.replayer().check_all_games()
     if problem := find_quality_problem(shard):
         raise StorageError(problem)
@@ -75,7 +75,7 @@ def _verify_and_list_games(it: ScannedShard) -> list[str]:
 
 
 def find_quality_problem(shard: Shard) -> str:
-    """The reason why a shard is unfit for training; "" when it is fit."""
+    """Return why a shard is unfit for training, or "" if it is fit."""
     columns = shard.columns
     if len(shard) >= GAMES_MIN:
         wins = np.bincount(columns.winners, minlength=2)
@@ -83,17 +83,19 @@ def find_quality_problem(shard: Shard) -> str:
             return f"agent {wins.argmax()} wins {wins.max()} of {len(shard)} games"
         if np.median(columns.counts) < CHOICES_MIN:
             return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
+
     samples = len(columns.policy_counts)
     if samples >= SAMPLES_MIN:
         offsets = counts_to_offsets(columns.policy_counts)
-        soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
-        if (share := soft.mean()) < SOFT_SHARE_MIN:
+        is_soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
+        share = is_soft.mean()
+        if share < SOFT_SHARE_MIN:
             return f"its selfplay seems broken: only {share:.1%} of its policy targets cover more than one decision"
     return ""
 
 
 def read_first_intact_copy(paths: Sequence[Path]) -> Shard:
-    """Read the first undamaged copy of a shard; the ShardError of the last one when all are damaged."""
+    """Read the first undamaged copy of a shard. If all are damaged, raise the last one's ShardError."""
     for path in paths[:-1]:
         with suppress(ShardError):
             return read_shard(path)

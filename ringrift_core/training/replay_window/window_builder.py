@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Annotated, Literal, Self
+from typing import Annotated, Literal, NoReturn, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
@@ -27,7 +27,8 @@ from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, Sh
 from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
 from ringrift_core.training.run_files.run_folder import WINDOW_BYTES_MAX
 
-NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
+# Once nets have made this many samples, a window leaves out those of the heuristic, which have less to teach.
+NET_SAMPLES_MIN = 40_000
 
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Count = Annotated[int, Field(ge=0, le=1 << 53)]  # exact as a float
@@ -42,11 +43,11 @@ class BaseWindowRecord(BaseModel):
 class WindowShard(BaseWindowRecord):
     """A shard of the window."""
 
-    sha256: Digest  # of the `.npz`
+    sha256: Digest  # digest of the `.npz` file
     games: Annotated[int, Field(ge=1, le=GAMES_MAX)]
     samples: Annotated[int, Field(ge=1, le=SAMPLES_MAX)]
     duplicates: tuple[Count, ...] = ()  # numbers of the games that are also earlier in this shard or in a newer one
-    searched_by_net: bool  # False: by rules of thumb, whose root values say little about the winner
+    searched_by_net: bool  # False for the heuristic, whose root values say little about the winner
 
     @model_validator(mode="after")
     def _check_duplicate_indices(self) -> Self:
@@ -108,23 +109,23 @@ class ReplayWindow(BaseWindowRecord):
 
 
 def read_window(path: Path) -> ReplayWindow:
-    """Read a committed window; StorageError when the file is not a window."""
+    """Read a committed window. Raises StorageError if the file is not a window."""
     try:
         return ReplayWindow.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
     except ValidationError as error:
-        first = error.errors()[0]
-        detail = f"{'.'.join(map(str, first['loc']))}: {first['msg']}"
+        first_error = error.errors()[0]
+        detail = f"{'.'.join(map(str, first_error['loc']))}: {first_error['msg']}"
         raise StorageError(f"{path}: not a valid window (the list of shards to train on): {detail}") from None
 
 
 @dataclass(frozen=True, slots=True)
 class ShardReader:
-    """Reads the shards in several folders; a folder holds many."""
+    """Reads a window's shards from whichever folder has them."""
 
     folders: tuple[Path, ...]
 
     def read(self, wanted: WindowShard) -> Shard:
-        """Read a shard of a window; StorageError when no folder has it with the digest and counts in the window."""
+        """Read a shard of a window. Raises StorageError if it is missing or differs from the window's entry."""
         paths = [folder / wanted.file_name for folder in self.folders if (folder / wanted.file_name).exists()]
         if not paths:
             raise StorageError(
@@ -158,85 +159,109 @@ def build_replay_window(
     past: GeneratedDataTotals = GeneratedDataTotals(),
     cores: int = 1,
 ) -> ReplayWindow:
-    """Choose the window of a store; StorageError when there is nothing to train on.
+    """Select and validate the shards for a run. Raises StorageError if there is nothing to train on.
 
-    When the `choice` has no `rows_made`, the samples in the store count. Damaged or foreign shards are
-    refused and listed, with the reason. `age_max` limits the age of the newest shard: data that no longer grows is
-    treated as a fault. `past` is that of the parent net. Replaying the games takes most of the time, on all `cores`.
+    Damaged or foreign shards are left out, and listed with the reason.
+
+    Args:
+        age_max: Limits the age of the newest shard. Data that no longer grows is treated as a fault.
+        choice: Selects the shards. If its `rows_made` is 0, the samples in `store` are counted instead.
+        past: The totals at the time when the parent net was trained.
+        cores: The number of threads that replay games, which takes most of the time.
     """
     scanner = ShardScanner(store.folders, key)
     rows_made = choice.rows_made
     if not rows_made:
         scanner.read_all_manifests()
-        choice = replace(choice, rows_made=sum(it.rows for it in scanner.scanned_shards))
+        choice = replace(choice, rows_made=sum(shard.rows for shard in scanner.scanned_shards))
+
+    # This pipeline is lazy: scanning and replaying stop once enough samples are selected.
     with ThreadPoolExecutor(cores) as pool:
         validator = ShardValidator(pool, cores)
         ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(choice)))
         chosen = choice.select_shards(ordered, validator.is_usable)
         pool.shutdown(cancel_futures=True)
+
     refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
     if not chosen:
-        where = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
-        if not refused:
-            reject_original_data(store.folders)
-            raise StorageError(f"{where}; create some with `ringrift selfplay`")
-        raise StorageError(f"{where}; {refused[0][0]}: {refused[0][1]}")
+        _raise_no_samples(store, key, refused)
     newest = chosen[0].manifest.header.created_at
-    if age_max is not None and now - newest > age_max:
-        hours = (now - newest).total_seconds() / 3600
-        raise StorageError(
-            f"the newest shard of {key} is {hours:.0f} hours old (limit: {age_max.total_seconds() / 3600:.0f}): "
-            "play new games, or use --max-age-hours 0 to train on old ones"
-        )
-    known = [it for it in scanner.scanned_shards if it.sha256 not in validator.refused]
-    rows_total = sum(it.rows for it in known)
+    if age_max is not None:
+        _check_age(key, now - newest, age_max)
+
+    # If samples were made beyond those scanned, extrapolate the totals from the chosen shards alone: how many
+    # others were scanned depends on the number of cores.
+    counted_shards = [shard for shard in scanner.scanned_shards if shard.sha256 not in validator.refused]
+    rows_total = sum(shard.rows for shard in counted_shards)
     if rows_total < rows_made:
-        rows_total, known = rows_made, chosen  # how many others were read depends on the cores
+        rows_total = rows_made
+        counted_shards = chosen
+    counted_games = sum(shard.manifest.counts.games for shard in counted_shards)
+    counted_samples = sum(shard.rows for shard in counted_shards)
     return ReplayWindow(
         config_key=str(key),
         rules_digest=RULES_DIGEST,
-        shards=tuple(_to_window_shard(it, validator.duplicates[it.sha256]) for it in chosen),
+        shards=tuple(_to_window_shard(shard, validator.duplicates[shard.sha256]) for shard in chosen),
         newest_at=newest,
         oldest_at=chosen[-1].manifest.header.created_at,
-        games_total=sum(it.manifest.counts.games for it in known) * rows_total // sum(it.rows for it in known),
+        games_total=counted_games * rows_total // counted_samples,
         rows_total=rows_total,
-        evaluations_total=_estimate_total_net_evals(known, rows_total, past),
+        evaluations_total=_estimate_total_net_evals(counted_shards, rows_total, past),
         refused=tuple(RejectedShard(file=file, reason=reason) for file, reason in refused),
     )
 
 
-def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowShard:
+def _raise_no_samples(store: ShardReader, key: ConfigKey, refused: list[tuple[str, str]]) -> NoReturn:
+    problem = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
+    if not refused:
+        reject_original_data(store.folders)
+        raise StorageError(f"{problem}; create some with `ringrift selfplay`")
+    file, reason = refused[0]
+    raise StorageError(f"{problem}; {file}: {reason}")
+
+
+def _check_age(key: ConfigKey, age: timedelta, age_max: timedelta) -> None:
+    if age > age_max:
+        hour = timedelta(hours=1)
+        raise StorageError(
+            f"the newest shard of {key} is {age / hour:.0f} hours old (limit: {age_max / hour:.0f}): "
+            "play new games, or use --max-age-hours 0 to train on old ones"
+        )
+
+
+def _to_window_shard(shard: ScannedShard, duplicates: tuple[int, ...]) -> WindowShard:
     return WindowShard(
-        sha256=it.sha256,
-        games=it.manifest.counts.games,
-        samples=it.rows,
+        sha256=shard.sha256,
+        games=shard.manifest.counts.games,
+        samples=shard.rows,
         duplicates=duplicates,
-        searched_by_net=it.manifest.searched_by_net,
+        searched_by_net=shard.manifest.searched_by_net,
     )
 
 
 def _prefer_net_over_heuristic(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
-    """The shards that nets have made; then those of the heuristic, if nets have made few samples."""
-    others = list[ScannedShard]()
-    samples = 0
-    for it in shards:
-        if it.manifest.searched_by_net:
-            samples += it.rows
-            yield it
+    """Yield the shards that nets have made, then those of the heuristic if nets have made too few samples."""
+    heuristic_shards = list[ScannedShard]()
+    net_samples = 0
+    for shard in shards:
+        if shard.manifest.searched_by_net:
+            net_samples += shard.rows
+            yield shard
         else:
-            others.append(it)
-    if samples < NET_SAMPLES_MIN:
-        yield from others
+            heuristic_shards.append(shard)
+    if net_samples < NET_SAMPLES_MIN:
+        yield from heuristic_shards
 
 
 def _estimate_total_net_evals(shards: list[ScannedShard], rows_total: int, past: GeneratedDataTotals) -> int:
-    """Positions that nets evaluated in all selfplay, for which `shards` were read.
+    """Estimate how many positions nets have evaluated in all selfplay. It is exact if `shards` has all samples."""
+    net_shards = [shard for shard in shards if shard.manifest.searched_by_net]
+    evaluations = sum(shard.manifest.header.evaluations for shard in net_shards)
+    if sum(shard.rows for shard in shards) >= rows_total:
+        return evaluations
 
-    Where these are not all, the samples made since the parent was trained count as much as those of nets in `shards`.
-    """
-    by_nets = [it for it in shards if it.manifest.searched_by_net]
-    counted = sum(it.manifest.header.evaluations for it in by_nets)
-    if sum(it.rows for it in shards) >= rows_total:
-        return counted
-    since = past if past.samples <= rows_total else GeneratedDataTotals()
-    return since.evaluations + (rows_total - since.samples) * counted // max(1, sum(it.rows for it in by_nets))
+    # Assume that each sample since the parent's training took as many evaluations as a sample in `net_shards`.
+    baseline = past if past.samples <= rows_total else GeneratedDataTotals()
+    new_samples = rows_total - baseline.samples
+    net_samples = sum(shard.rows for shard in net_shards)
+    return baseline.evaluations + new_samples * evaluations // max(1, net_samples)

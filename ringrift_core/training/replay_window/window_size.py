@@ -6,20 +6,22 @@ WINDOW_EXPONENT = 0.65
 WINDOW_SCALE = 0.4
 
 RECENT_MIN = 100_000
-RECENT_SHARE = 0.1  # of all samples; the window is smaller than this from 48 million samples on
+RECENT_SHARE = 0.1  # share of all samples that is recent; from 48 million on, the whole window is smaller
 
 
 def replay_window_size(total: int) -> int:
-    """The number of samples, the newest of `total`, that a window holds."""
+    """Return how many of the newest samples a window holds when `total` samples have been made."""
     if total <= WINDOW_MIN:
         return total
+
+    # Dividing by the power law's slope at WINDOW_MIN makes the window grow by WINDOW_SCALE per sample there.
     slope = WINDOW_EXPONENT * WINDOW_MIN ** (WINDOW_EXPONENT - 1)
-    grown = (total**WINDOW_EXPONENT - WINDOW_MIN**WINDOW_EXPONENT) / slope
-    return int(WINDOW_MIN + WINDOW_SCALE * grown)
+    growth = (total**WINDOW_EXPONENT - WINDOW_MIN**WINDOW_EXPONENT) / slope
+    return int(WINDOW_MIN + WINDOW_SCALE * growth)
 
 
 def recent_window_size(total: int, samples: int) -> int:
-    """The most samples, the newest of `total`, from which a run of the loop draws its `samples`.
+    """Return the largest window for a run of the loop that draws `samples`, when `total` have been made.
 
     A young net improves so quickly that most of the window comes from much weaker nets. Each sample is drawn as often
     as with the whole window, but sooner.

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from math import isfinite
+from math import ceil, isfinite
 from pathlib import Path
 
 from ringrift_core.storage import read_bounded
@@ -14,7 +14,7 @@ NON_LOSS_FIELDS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch
 
 @dataclass(frozen=True, slots=True)
 class LoggedLosses:
-    """The mean losses since the point before; those of the validation at the end are named `validation_...`."""
+    """The mean losses since the previous point. Losses of the final validation are named `validation_...`."""
 
     step: int
     at: float | None  # unix seconds
@@ -24,12 +24,15 @@ class LoggedLosses:
 
 
 def read_loss_curve(folder: Path, points_max: int, *, with_validation: bool = True) -> tuple[LoggedLosses, ...]:
-    """The points of a run, thinned out evenly, always with the last one; StorageError if the file is missing."""
+    """Read at most `points_max` evenly spaced points of a run's curve, always including the last.
+
+    Raises StorageError if the metrics file is missing.
+    """
     points = tuple(_parse_points(read_bounded(folder / METRICS_FILE, METRICS_BYTES_MAX)))
     if not with_validation:
         points = tuple(point for point in points if "validation_total" not in point.loss)
-    every = -(-len(points) // points_max) or 1
-    return tuple(reversed(points[::-1][::every]))
+    stride = max(1, ceil(len(points) / points_max))
+    return tuple(reversed(points[::-stride]))
 
 
 def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
@@ -41,7 +44,9 @@ def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
         if not isinstance(entry, dict) or type(entry.get("step")) is not int:
             continue
         prefix = "validation_" if entry.get("kind") == "validation" else ""
-        numbers = {name: float(it) for name, it in entry.items() if type(it) in {int, float} and isfinite(it)}
+        numbers = {
+            name: float(value) for name, value in entry.items() if type(value) in {int, float} and isfinite(value)
+        }
         loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in NON_LOSS_FIELDS}
         speed = numbers.get("rows_per_s")
         rate = numbers.get("learning_rate")

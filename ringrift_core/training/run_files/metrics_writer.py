@@ -26,11 +26,11 @@ class MetricsWriter:
     def write(self, step: int, kind: str, values: Mapping[str, float], at: float | None = None) -> None:
         """Add a line; `kind` is the data that the values were measured on, such as train or validation.
 
-        `at`: unix seconds; None for values that are the same whenever they are measured.
+        `at` is in Unix seconds. Leave it out for values that do not depend on when they are measured.
         """
-        when = {} if at is None else {"at": round(at, 1)}
+        time_field = {} if at is None else {"at": round(at, 1)}
         numbers = {name: round(value, 12 if name == "learning_rate" else 6) for name, value in values.items()}
-        line = json.dumps({"step": step, "kind": kind, **when, **numbers})
+        line = json.dumps({"step": step, "kind": kind, **time_field, **numbers})
         with self._as_storage_errors():
             with self._path.open("a", encoding="utf-8") as file:
                 file.write(line + "\n")
@@ -52,15 +52,15 @@ class MetricsWriter:
 
 
 def lines_up_to_step(content: bytes, step: int) -> list[bytes]:
-    """The complete lines of a metrics file up to `step`; a killed writer may have left half a line.
+    """Return the complete lines of a metrics file up to `step`. A killed writer may have left half a line.
 
     The validation at `step` itself is left out: it follows the saved state, so the run repeats it.
     """
-    kept = []
+    lines = []
     for line in content.splitlines(keepends=True):
         with suppress(ValueError, TypeError, KeyError, RecursionError):
             entry = json.loads(line)
             is_repeated = entry["step"] > step or (entry["step"] == step and entry.get("kind") == "validation")
             if not is_repeated and line.endswith(b"\n"):
-                kept.append(line)
-    return kept
+                lines.append(line)
+    return lines

@@ -41,13 +41,16 @@ class RunArchiveHeader(BaseModel):
 
 
 def estimate_archive_bytes_max(folder: Path) -> int:
-    """The largest possible size of an archive of the run in a folder; StorageError when a file is missing."""
+    """Return the largest possible size of an archive of the run in a folder.
+
+    Raises StorageError if a file is missing.
+    """
     with _as_storage_errors(folder):
         return sum((folder / name).stat().st_size for name in ARCHIVED_FILES) + 2 * HEADER_BYTES_MAX
 
 
 def pack_run(folder: Path, target: Path, header: RunArchiveHeader) -> None:
-    """Write an archive of the run in a folder, which may be running. StorageError when a file is missing."""
+    """Write an archive of the run in a folder, which may be running. Raises StorageError if a file is missing."""
     with _as_storage_errors(target), ZipFile(target, "w", ZIP_STORED) as archive:
         archive.writestr(HEADER_FILE, header.model_dump_json())
         for name in ARCHIVED_FILES:
@@ -55,13 +58,13 @@ def pack_run(folder: Path, target: Path, header: RunArchiveHeader) -> None:
 
 
 def read_archive_header(path: Path) -> RunArchiveHeader:
-    """Read the header of an archive; StorageError when the file is not a run archive."""
+    """Read the header of an archive. Raises StorageError if the file is not a run archive."""
     with _open_checked_archive(path) as archive:
         return RunArchiveHeader.model_validate_json(archive.read(HEADER_FILE))
 
 
 def unpack_run(path: Path, folder: Path) -> None:
-    """Write the files in an archive to a folder; StorageError when the file is not a run archive."""
+    """Write the files in an archive to a folder. Raises StorageError if the file is not a run archive."""
     make_folder(folder)
     with _open_checked_archive(path) as archive:
         for name in ARCHIVED_FILES:
@@ -71,12 +74,12 @@ def unpack_run(path: Path, folder: Path) -> None:
 
 @contextmanager
 def _open_checked_archive(path: Path) -> Iterator[ZipFile]:
-    """Open an archive that another node may have made: exactly the expected files, none larger than the archive."""
+    """Open an untrusted archive. It must have exactly the expected files, none larger than the archive itself."""
     with _as_storage_errors(path), ZipFile(path) as archive:
         members = archive.infolist()
         size = path.stat().st_size
-        is_complete = sorted(it.filename for it in members) == sorted((HEADER_FILE, *ARCHIVED_FILES))
-        is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in members)
+        is_complete = sorted(member.filename for member in members) == sorted((HEADER_FILE, *ARCHIVED_FILES))
+        is_plain = all(member.compress_type == ZIP_STORED and member.file_size <= size for member in members)
         if not is_complete or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
             raise StorageError(f"{path}: not a training run archive")
         yield archive

@@ -31,7 +31,7 @@ CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run i
 
 
 def parse_immutable_settings(content: bytes) -> object:
-    """The content of a `run.json` without the settings that may change; None if it is not JSON."""
+    """Parse a `run.json` and drop the settings that may change on resuming. Return None if it is not JSON."""
     try:
         run = json.loads(content)
     except (ValueError, RecursionError):
@@ -43,7 +43,7 @@ def parse_immutable_settings(content: bytes) -> object:
 
 
 def read_run_settings(path: Path) -> Mapping[str, Any]:
-    """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
+    """Read the spec in a `run.json`, or return {} if the file is missing. Raises StorageError if it is damaged."""
     if not exists(path):
         return {}
     with suppress(ValueError, RecursionError):
@@ -55,8 +55,10 @@ def read_run_settings(path: Path) -> Mapping[str, Any]:
 
 
 def run_or_newest_net_version(folder: Path) -> int:
-    """The net version of the run that has begun in a folder, else the newest."""
-    match exists(folder / RUN_FILE) and parse_immutable_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
+    """Return the net version of the run in a folder, or the newest version if no run has begun there."""
+    if not exists(folder / RUN_FILE):
+        return NET_VERSION
+    match parse_immutable_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
         case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
             return version
         case {"spec": _}:
@@ -65,9 +67,10 @@ def run_or_newest_net_version(folder: Path) -> int:
 
 
 def read_window_shard_digests(folder: Path) -> tuple[str, ...]:
-    """The digests of the shards that a run reads, empty before it has a window; StorageError when that is damaged.
+    """Return the digests of the shards in a run's window, or () if it has no window yet.
 
-    Without checking the rest of the window, which needs the compiler (replay_window/window_builder.py).
+    Unlike `read_window`, this needs no numba and does not validate the rest of the file. Raises StorageError if the
+    digests cannot be read.
     """
     path = folder / WINDOW_FILE
     if not exists(path):
@@ -84,7 +87,7 @@ def write_saved_step(folder: Path, step: int) -> None:
 
 
 def read_saved_step(folder: Path) -> int:
-    """The step of a run's saved state, or of the one before; 0 when none is recorded."""
+    """Return the step of a run's saved state, or 0 if none is recorded. It may lag by one save."""
     with suppress(StorageError, ValueError, RecursionError):
         match json.loads(read_bounded(folder / SAVED_FILE, SAVED_BYTES_MAX)):
             case {"step": int(step), **other} if other.get("form", SAVED_FORMAT) == SAVED_FORMAT:
@@ -94,7 +97,7 @@ def read_saved_step(folder: Path) -> int:
 
 @contextmanager
 def lock_run_folder(folder: Path) -> Iterator[None]:
-    """Lock a folder for this process; StorageError when another one has locked it. The lock ends with its process."""
+    """Lock a run's folder until the block or the process ends. Raises StorageError if it is already locked."""
     try:
         lock = (folder / LOCK_FILE).open("w", encoding="utf-8")
     except OSError as error:

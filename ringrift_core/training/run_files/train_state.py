@@ -22,7 +22,7 @@ class TrainState:
 
     run: str  # digest of its `run.json`, which names spec, parent and window
     cursor: StreamCursor
-    trainer: dict[str, Any]  # as Trainer.state_dict gives it
+    trainer: dict[str, Any]  # the result of Trainer.state_dict
 
 
 def write_train_state(path: Path, state: TrainState) -> None:
@@ -34,7 +34,7 @@ def write_train_state(path: Path, state: TrainState) -> None:
 
 
 def read_train_state(path: Path) -> TrainState:
-    """Read a state file; StorageError when it is damaged or not a state file."""
+    """Read a state file. Raises StorageError if it is damaged or not a state file."""
     stored = parse_torch_file(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
         state = TrainState(str(stored["run"]), StreamCursor(**stored["cursor"]), dict(stored["trainer"]))
