@@ -239,8 +239,11 @@ class DdpHostSupervisor:
                 self._drop_helper(key, f"it has not responded in the trusted network for {LOST_S:g} s")
             elif status.on_gpu != self._on_gpu:
                 self._drop_helper(key, "GPUs and CPUs cannot train in one group")
-            elif (ranks := ranks + status.processes) > self._spec.batch:
-                self._drop_helper(key, f"a batch of {self._spec.batch} is too small for {ranks} processes")
+            elif ranks + status.processes > self._spec.batch:
+                processes = ranks + status.processes
+                self._drop_helper(key, f"a batch of {self._spec.batch} is too small for {processes} processes")
+            else:
+                ranks += status.processes
 
     def _drop_helper(self, key: str, reason: str) -> None:
         self._control.emit({"event": "helper_dropped", "job": self._membership.helpers[key].job, "reason": reason})

@@ -124,6 +124,11 @@ def test_a_helper_that_does_not_fit_is_dropped(world, status):
     assert world.run() == ([1, 2], ["2"])
 
 
+def test_the_processes_of_a_dropped_helper_do_not_count_against_the_next_one(world):
+    world.status["1"] = {"processes": 100}
+    assert world.run() == ([1, 2], ["1"])
+
+
 def test_a_slow_group_is_reported(world):
     world.fault = lambda: world.train(1, seconds=4.0)
     world.run()
