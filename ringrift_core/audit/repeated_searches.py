@@ -192,7 +192,7 @@ def _parse_search_settings(search: Mapping[str, Any]) -> tuple[int, int, AnySett
         sims = int(search["sims"])
         drawn = int(search["drawn_decisions"])
         settings = replace(default_settings(search.get("search_version", 1)), **search["search"])
-    except (KeyError, TypeError, ValueError, RulesError) as error:
+    except (KeyError, TypeError, ValueError, OverflowError, RulesError) as error:
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are invalid: {error!r}"
         ) from None

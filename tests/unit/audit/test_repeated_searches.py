@@ -148,7 +148,9 @@ def test_who_begins_to_cheat_late_is_found_as_soon():
     assert "its policy targets" in suspicion.find_violation(known)
 
 
-@pytest.mark.parametrize("search", [{}, {"sims": 10**12, "search": {}}, {"sims": 16, "search": {"considered": 0}}])
+@pytest.mark.parametrize(
+    "search", [{}, {"sims": 10**12, "search": {}}, {"sims": float("inf")}, {"sims": 16, "search": {"considered": 0}}]
+)
 def test_settings_that_no_search_has_are_refused(honest, search):
     shard = Shard(replace(honest.manifest, header=replace(HEAD, search=search)), honest.columns)
     with pytest.raises(StorageError, match="search of this shard cannot be repeated"):
