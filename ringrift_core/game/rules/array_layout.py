@@ -1,10 +1,10 @@
 """The layout of the two flat integer arrays that every kernel works on.
 
-`g` (int32, one per board, never written by a kernel) is the geometry: a header of sizes and offsets, then
-the tables they point at. `s` (int16, one per game) is the state vector: a header, then one block per cell
-field, then the pool of rings. `w` (int16) is scratch. Kernels import this module as `at`.
+`geometry` (int32, one per board, never written by a kernel) is a header of sizes and offsets, then the tables they
+point at. `state` (int16, one per game) is a header, then one block per cell field, then the pool of rings. Many
+kernels also take `scratch` (int16), and `out` (uint16) for a list of action ids. Kernels import this module as `at`.
 
-A seat is 1..4 and indexes the per-seat blocks directly (`s[at.HAND + seat]`). Cells are numbered in
+A seat is 1..4 and indexes the per-seat blocks directly (`state[at.HAND + seat]`). Cells are numbered in
 (x, y) order, so the lowest cell of a set is the first one in the text notation too. Cell number CELLS stands
 for "off the board": it has a code that nothing may enter, so neighbour tables need no bounds tests.
 """
@@ -17,7 +17,7 @@ SIDES = 3  # territory neighbours per cell
 RINGS_PER_PLAYER = 4
 BORDER_GROWS = 5  # 1: border markers of a region spread by king steps (R145; not on hexagonal)
 SYMMETRIES = 6
-# ---- geometry header: offsets of tables in g ----
+# ---- geometry header: offsets of tables in `geometry` ----
 RAY_START = 7  # [cells * dirs + 1] first position of each ray in RAY_TO
 RAY_TO = 8  # [rays] destination cell, by (from, direction, distance)
 RAY_FROM = 9  # [rays]
@@ -70,9 +70,9 @@ PENDING = 14  # which later decision of a recovery slide is open
 PENDING_FROM = 15
 PENDING_TO = 16
 SWAP_OPEN = 17  # 1: seat 2 may still swap
-LPS_FIRST = 18  # first player of the round of R172, 0 = unset
-LPS_EXCLUSIVE = 19  # exclusive player, 0 = none
-LPS_COUNT = 20
+LPS_FIRST = 18  # first player of the current round of last player standing (LPS, R172), 0 = unset
+LPS_EXCLUSIVE = 19  # the only player with a real action in the last round, 0 = none
+LPS_COUNT = 20  # consecutive rounds in which that player was the only one
 RING_COUNT = 21  # rings taken from the pool so far
 # per-seat blocks, indexed by seat 1..4
 HAND = 21
@@ -84,7 +84,7 @@ RINGS = 41  # rings on the board, buried ones too
 LPS_ACTION = 45  # at the seat's last turn start: 0 not seen, 1 no real action, 2 real action
 OUT_TURN = 49  # turn in which the last ring was lost, NONE = never
 AGENT = 53  # who plays the seat: agent 1..4
-CODE = 58  # [cells + 1] what the cell is; blocks HEIGHT.. follow, see stack_operations.py
+CODE = 58  # [cells + 1] the cell codes; the blocks of stack_operations.py follow
 
 NONE = -1
 

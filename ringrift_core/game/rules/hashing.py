@@ -20,53 +20,54 @@ COLOURS_PER_WORD = 5**12  # a word of ring colours is closed when it reaches thi
 
 @kernel
 def mod_mersenne(value: int) -> int:
-    """value % MODULUS without a division, for 0 <= value < 2^31 * FACTOR_A: 2^31 is 1 there."""
+    """Return value % MODULUS for 0 <= value < 2^31 * FACTOR_A."""
+    # 2^31 is congruent to 1, so adding the high bits to the low ones replaces a division.
     value = (value & MODULUS) + (value >> LANE_BITS)
     return value - MODULUS if value >= MODULUS else value
 
 
 @kernel
-def mix_word(a: int, b: int, word: int) -> tuple[int, int]:
+def mix_word(lane_a: int, lane_b: int, word: int) -> tuple[int, int]:
     """Append one word (0 <= word < 2^31 - 1) to both lanes."""
-    return mod_mersenne(a * FACTOR_A + word + 1), mod_mersenne(b * FACTOR_B + word + 1)
+    return mod_mersenne(lane_a * FACTOR_A + word + 1), mod_mersenne(lane_b * FACTOR_B + word + 1)
 
 
 @kernel
-def mix_header_fields(s: Words, a: int, b: int) -> tuple[int, int]:
+def mix_header_fields(state: Words, lane_a: int, lane_b: int) -> tuple[int, int]:
     """Append the header: phase machine, open decisions, last-player tracking, seats."""
     for field in range(at.PLAYER, at.PHASE + 1):
-        a, b = mix_word(a, b, s[field])
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[field])
     for field in range(at.REASON, at.RING_COUNT):
-        a, b = mix_word(a, b, s[field] + 1)
-    for seat in range(1, s[at.SEATS] + 1):
-        a, b = mix_word(a, b, s[at.HAND + seat])
-        a, b = mix_word(a, b, s[at.ELIMINATED + seat])
-        a, b = mix_word(a, b, s[at.LPS_ACTION + seat])
-        a, b = mix_word(a, b, s[at.OUT_TURN + seat] + 1)
-        a, b = mix_word(a, b, s[at.AGENT + seat])
-    return a, b
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[field] + 1)
+    for seat in range(1, state[at.SEATS] + 1):
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[at.HAND + seat])
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[at.ELIMINATED + seat])
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[at.LPS_ACTION + seat])
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[at.OUT_TURN + seat] + 1)
+        lane_a, lane_b = mix_word(lane_a, lane_b, state[at.AGENT + seat])
+    return lane_a, lane_b
 
 
 @kernel
-def mix_rings(g: Table, s: Words, cell: int, a: int, b: int) -> tuple[int, int]:
+def mix_rings(geometry: Table, state: Words, cell: int, lane_a: int, lane_b: int) -> tuple[int, int]:
     """Append the rings of a stack, top to bottom, as base-5 numbers with a leading 1."""
     word = 1
-    ring = top_ring_index(g, s, cell)
+    ring = top_ring_index(geometry, state, cell)
     while ring != at.NONE:
-        word = word * COLOUR_BASE + ring_owner(g, s, ring)
-        ring = ring_below(g, s, ring)
+        word = word * COLOUR_BASE + ring_owner(geometry, state, ring)
+        ring = ring_below(geometry, state, ring)
         if word >= COLOURS_PER_WORD:
-            a, b = mix_word(a, b, word)
+            lane_a, lane_b = mix_word(lane_a, lane_b, word)
             word = 1
-    return mix_word(a, b, word)
+    return mix_word(lane_a, lane_b, word)
 
 
 @kernel
-def occupied_mask(g: Table, s: Words, first: int) -> int:
+def occupied_mask(geometry: Table, state: Words, first: int) -> int:
     """Bits of the cells that are not empty among BLOCK cells from `first` on."""
     mask = 0
-    for i in range(min(BLOCK, g[at.CELLS] - first)):
-        mask |= int(s[at.CODE + first + i] != at.EMPTY) << i
+    for i in range(min(BLOCK, geometry[at.CELLS] - first)):
+        mask |= int(state[at.CODE + first + i] != at.EMPTY) << i
     return mask
 
 
@@ -78,18 +79,19 @@ def bit_index(bit: int) -> int:
 
 
 @kernel
-def state_hash(g: Table, s: Words) -> int:
+def state_hash(geometry: Table, state: Words) -> int:
     """Hash of one state, 0 <= hash < 2^62."""
-    a, b = mix_word(0, 0, g[at.CELLS])
-    a, b = mix_word(a, b, s[at.SEATS] * 8 + s[at.LINE_LENGTH])
-    a, b = mix_header_fields(s, a, b)
-    for first in range(0, g[at.CELLS], BLOCK):
-        cells = occupied_mask(g, s, first)  # a branch for each cell would take longer, because nothing could predict it
+    lane_a, lane_b = mix_word(0, 0, geometry[at.CELLS])
+    lane_a, lane_b = mix_word(lane_a, lane_b, state[at.SEATS] * 8 + state[at.LINE_LENGTH])
+    lane_a, lane_b = mix_header_fields(state, lane_a, lane_b)
+    for first in range(0, geometry[at.CELLS], BLOCK):
+        # A branch per cell would be slower, because the CPU cannot predict it.
+        cells = occupied_mask(geometry, state, first)
         while cells != 0:
             cell = first + bit_index(cells & -cells)
             cells &= cells - 1
-            code = s[at.CODE + cell]
-            a, b = mix_word(a, b, cell * 16 + code)
+            code = state[at.CODE + cell]
+            lane_a, lane_b = mix_word(lane_a, lane_b, cell * 16 + code)
             if at.STACK < code <= at.STACK_LAST:
-                a, b = mix_rings(g, s, cell, a, b)
-    return a << LANE_BITS | b
+                lane_a, lane_b = mix_rings(geometry, state, cell, lane_a, lane_b)
+    return lane_a << LANE_BITS | lane_b

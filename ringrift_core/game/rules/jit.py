@@ -25,8 +25,9 @@ Rows = Sequence[MutableSequence[int]]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+# The numba type of each word that the signature of an entry may use. Kernel folders add their named tuples.
 ARGUMENTS = {
-    "g": types.Array(types.int32, 1, "C", readonly=True),
+    "g": types.Array(types.int32, 1, "C", readonly=True),  # a geometry
     "s": types.Array(types.int16, 1, "C"),  # a state, or scratch
     "ids": types.Array(types.uint16, 1, "C"),
     "longs": types.Array(types.int64, 1, "C"),
@@ -54,11 +55,18 @@ class KernelEntry:
 
     compiled: Any
     arguments: tuple[Any, ...]  # numba types
-    folder: Path  # of the file that defines it
+    folder: Path  # the folder of the source file that defines the entry
     cache: KernelDiskCache | None  # where its compiled code is cached
 
 
 ENTRIES: dict[str, KernelEntry] = {}  # by name
+
+
+def register_named_tuple(name: str, record: Any, /, **field_types: Any) -> None:  # noqa: ANN401 - numba has no types
+    """Let entries take a NamedTuple class as `name`. Each field's type is a key of ARGUMENTS or a numba type."""
+    kinds = [field_types[field] for field in record._fields]
+    numba_types = tuple(ARGUMENTS[kind] if isinstance(kind, str) else kind for kind in kinds)
+    ARGUMENTS[name] = types.NamedTuple(numba_types, record)
 
 
 def is_kernel_linking_enabled() -> bool:
@@ -79,7 +87,7 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
     """Compile a function that Python calls, cached on disk and listed for `ringrift warmup`.
 
     `signature` names the type of each argument (ARGUMENTS), so that it can be compiled ahead of the first call.
-    ValueError when another entry has the name of the function: one of them would never be warmed up.
+    Raises ValueError if another entry has the same name, because one of them would never be warmed up.
     """
 
     def wrap(function: F) -> F:
@@ -92,7 +100,8 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
         if cache is not None:
             compiled._cache = cache  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
             cache.loads_directly = is_kernel_linking_enabled()
-        ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, cache)
+        argument_types = tuple(ARGUMENTS[type_name] for type_name in signature.split())
+        ENTRIES[name] = KernelEntry(compiled, argument_types, folder, cache)
         return cast("F", compiled)
 
     return wrap

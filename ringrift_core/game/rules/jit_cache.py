@@ -29,7 +29,7 @@ from numba.core.runtime import rtsys
 from ringrift_core.config.environment import cache_dir, fallback_cache_dir
 
 COMPLETE = "complete"  # the file that says that every entry is compiled
-FREE_BYTES_MIN = 32 << 20  # that must be free; all entries together take 5 MB
+FREE_BYTES_MIN = 32 << 20  # free disk space needed to use a cache folder; all entries together take 5 MB
 RULES = Path(__file__).parent
 UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, ImportError, UnpicklingError)
 
@@ -39,7 +39,7 @@ class KernelCacheLocator(UserProvidedCacheLocator):  # type: ignore[misc] # numb
 
     @classmethod
     def get_suitable_cache_subpath(cls, py_file: str) -> str:
-        """The same for every copy of the source."""
+        """Return a subfolder name that does not depend on where the source is installed."""
         return Path(py_file).parent.name
 
     def ensure_cache_path(self) -> None:
@@ -52,10 +52,10 @@ class KernelDiskCache(FunctionCache):  # type: ignore[misc]
     """The files of one entry. What cannot be read is compiled, what cannot be written is not cached."""
 
     error = ""  # why the entry is not cached
-    loads_directly = False  # without numba's registries, which only compiling needs and which take 0.5 s to import
+    loads_directly = False  # skip numba's registries, which only compiling needs and which take 0.5 s to import
 
     def load_overload(self, sig: Any, target_context: Any) -> Any:  # noqa: ANN401
-        """The compiled code for these types; None where there is none that can be read."""
+        """Load the compiled code for these argument types. Return None if it is missing or unreadable."""
         try:
             if not self.loads_directly:
                 return super().load_overload(sig, target_context)
@@ -83,14 +83,14 @@ LOCATOR = f"{KernelCacheLocator.__module__}.{KernelCacheLocator.__name__}"
 
 
 def open_disk_cache(function: Callable[..., Any], folder: Path) -> KernelDiskCache:
-    """The files of an entry that `folder` defines."""
-    before = numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES
+    """Open the disk cache of an entry that is defined in the kernel folder `folder`."""
+    previous_settings = numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES
     numba_config.CACHE_DIR = str(cache_folder(folder))
     numba_config.CACHE_LOCATOR_CLASSES = LOCATOR
     try:
         return KernelDiskCache(function)
     finally:
-        numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES = before
+        numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES = previous_settings
 
 
 def sources_digest(folder: Path) -> str:
@@ -102,7 +102,7 @@ def sources_digest(folder: Path) -> str:
 
 
 def target_cpu_signature() -> tuple[str, str, str]:
-    """What machine code is made for: the system, the CPU and its features; NUMBA_CPU_... choose both."""
+    """Return the target triple, CPU name and CPU features, as overridden by NUMBA_CPU_NAME and NUMBA_CPU_FEATURES."""
     name = numba_config.CPU_NAME
     features = numba_config.CPU_FEATURES
     return (
@@ -113,7 +113,7 @@ def target_cpu_signature() -> tuple[str, str, str]:
 
 
 def relative_cache_path(folder: Path) -> Path:
-    """The cache folder of a kernel folder, below that of the user."""
+    """Return the cache folder of a kernel folder, relative to the user's cache directory."""
     parts = (
         sources_digest(RULES),
         sources_digest(folder),
@@ -129,13 +129,13 @@ def relative_cache_path(folder: Path) -> Path:
 
 @cache
 def cache_folder(folder: Path) -> Path:
-    """Where the compiled code of the entries of one kernel folder lives, or would if anything could be written."""
+    """Return the folder for the compiled code of a kernel folder. `can_cache` says whether it is usable."""
     name = relative_cache_path(folder)
-    usual = cache_dir() / name
-    if is_usable_cache(usual):
-        return usual
+    default_path = cache_dir() / name
+    if is_usable_cache(default_path):
+        return default_path
     fallback = fallback_cache_dir()
-    return fallback / name if fallback is not None and is_usable_cache(fallback / name) else usual
+    return fallback / name if fallback is not None and is_usable_cache(fallback / name) else default_path
 
 
 @cache

@@ -31,7 +31,7 @@ OPTIONS = {"nogil": True, "error_model": "numpy"}
 class LinkOnlyLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types, here and below
     """A kernel, which is linked into the libraries that use it and never called by itself."""
 
-    is_optimised = True  # by itself, before it is linked: on large boards games are a fifth slower without that
+    is_optimised = True  # optimise before linking; games on large boards are a fifth slower otherwise
 
     def finalize(self) -> None:
         """Optimise it and add what it calls, but make no machine code."""
@@ -46,7 +46,7 @@ class LinkOnlyLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no type
 
     @property
     def codegen(self) -> "LinkOnlyLibrary":
-        """Where numba sets the environment of machine code."""
+        """Stand in for the code generator, on which numba calls `set_env`."""
         return self
 
     def set_env(self, name: str, environment: object) -> None:
@@ -61,7 +61,7 @@ class ParallelLoopLibrary(LinkOnlyLibrary):
 
 @contextmanager
 def disable_index_wraparound() -> Iterator[None]:
-    """Compile array indices as they are; one thread compiles at a time, so that nobody else is affected.
+    """Leave out numba's code for negative indices. Only one thread compiles at a time, so the patch is safe.
 
     A kernel with a negative index fails in the tests that run uncompiled, and with NUMBA_BOUNDSCHECK=1.
     """
@@ -69,12 +69,12 @@ def disable_index_wraparound() -> Iterator[None]:
     def plain(context: Any, builder: Any, kind: Any, index: Any, _size: Any) -> Any:  # noqa: ANN401
         return context.cast(builder, index, kind, types.intp)
 
-    usual = arrayobj.fix_integer_index
+    original = arrayobj.fix_integer_index
     arrayobj.fix_integer_index = plain
     try:
         yield
     finally:
-        arrayobj.fix_integer_index = usual
+        arrayobj.fix_integer_index = original
 
 
 @register_pass(mutates_CFG=True, analysis_only=False)
@@ -105,29 +105,29 @@ class ParallelLowering(NativeParforLowering):  # type: ignore[misc]
         try:
             return bool(super().run_pass(state))
         finally:
-            del codegen._library_class  # noqa: SLF001 - that of the class holds again
+            del codegen._library_class  # noqa: SLF001 - restores the class attribute
 
 
 class KernelCompiler(CompilerBase):  # type: ignore[misc]
-    """The stages of a kernel."""
+    """The compiler pipeline of a kernel."""
 
     def define_pipelines(self) -> list[Any]:
-        """As usual but for the lowering."""
+        """Return numba's default pipeline with KernelLowering."""
         return [pipeline_with_lowering(self.state, NativeLowering, KernelLowering)]
 
 
 class ParallelCompiler(CompilerBase):  # type: ignore[misc]
-    """The stages of an entry with a parallel loop."""
+    """The compiler pipeline of an entry with a parallel loop."""
 
     def define_pipelines(self) -> list[Any]:
-        """As usual but for the lowering."""
+        """Return numba's default pipeline with ParallelLowering."""
         return [pipeline_with_lowering(self.state, NativeParforLowering, ParallelLowering)]
 
 
-def pipeline_with_lowering(state: Any, usual: type, ours: type) -> Any:  # noqa: ANN401
-    """Numba's stages with another lowering."""
+def pipeline_with_lowering(state: Any, default_pass: type, replacement: type) -> Any:  # noqa: ANN401
+    """Build numba's default pipeline with one pass replaced."""
     stages = DefaultPassBuilder.define_nopython_pipeline(state)
-    stages.passes = [(ours if stage is usual else stage, text) for stage, text in stages.passes]
+    stages.passes = [(replacement if stage is default_pass else stage, text) for stage, text in stages.passes]
     stages.finalize()
     return stages
 
@@ -142,22 +142,21 @@ class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
         self._for_python = numba.njit(**OPTIONS)(function)
 
     def get_call_template(self, args: tuple[Any, ...], kws: dict[str, Any]) -> Any:  # noqa: ANN401
-        """What a call with arguments of these types calls."""
-        return super().get_call_template(
-            tuple(map(widen_to_int64, args)), {name: widen_to_int64(it) for name, it in kws.items()}
-        )
+        """Resolve a call from another kernel, with its numeric arguments widened to 64 bits."""
+        widened_kws = {name: widen_to_int64(kind) for name, kind in kws.items()}
+        return super().get_call_template(tuple(map(widen_to_int64, args)), widened_kws)
 
     def add_overload(self, compiled: Any) -> None:  # noqa: ANN401
         """Store an overload for kernels; Python must not find it, because it has no machine code."""
         self.overloads[tuple(compiled.signature.args)] = compiled
 
     def _compile_for_args(self, *_args: object) -> Callable[..., Any]:
-        """What numba calls in place of a kernel that Python calls."""
+        """Return the ordinary compiled version, which numba runs when Python calls the kernel."""
         return self._for_python  # type: ignore[no-any-return]
 
 
 def widen_to_int64(kind: Any) -> Any:  # noqa: ANN401
-    """The type that an argument of a kernel gets; an unsigned 64-bit integer stays what it is."""
+    """Widen a float type to float64 and an integer type to int64. uint64 and all other types stay unchanged."""
     kind = types.unliteral(kind)
     if isinstance(kind, types.Float):
         return types.float64

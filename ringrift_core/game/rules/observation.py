@@ -54,95 +54,107 @@ COLLAPSED = CELL_FIELDS.index("collapsed")
 ROLE = CELL_FIELDS.index("role")
 DEPTHS = 3  # rings under the top one that are shown singly
 CLIP = 127
+DIGIT_BITS = 4  # width of a relative seat in the lookup tables of `observe_cells`
+DIGIT_MASK = (1 << DIGIT_BITS) - 1
 PER_SEAT_START = len(STATE_FIELDS)
 
 
 @kernel
-def relative_seat(s: Words, seat: int) -> int:
+def relative_seat(state: Words, seat: int) -> int:
     """Relative seat + 1 of a seat; 0 for nobody."""
     if seat == 0:
         return 0
-    distance = seat - s[at.PLAYER]  # a division for each ring would take half of the time
-    return distance + 1 if distance >= 0 else distance + s[at.SEATS] + 1
+    distance = seat - state[at.PLAYER]  # no modulo: a division per ring would take half of the time
+    return distance + 1 if distance >= 0 else distance + state[at.SEATS] + 1
 
 
 @kernel
-def observe_stack(g: Table, s: Words, cell: int, cells: Words) -> None:
-    """The fields of one stack."""
-    n = g[at.CELLS]
-    cells[HEIGHT * n + cell] = min(stack_ops.height(g, s, cell), CLIP)
-    cells[CAP * n + cell] = min(stack_ops.cap_height(g, s, cell), CLIP)
-    cells[BOTTOM * n + cell] = relative_seat(s, stack_ops.ring_owner(g, s, stack_ops.bottom_ring_index(g, s, cell)))
+def observe_stack(geometry: Table, state: Words, cell: int, cells: Words) -> None:
+    """Write the cell fields that describe the rings of one stack."""
+    cell_count = geometry[at.CELLS]
+    cells[HEIGHT * cell_count + cell] = min(stack_ops.height(geometry, state, cell), CLIP)
+    cells[CAP * cell_count + cell] = min(stack_ops.cap_height(geometry, state, cell), CLIP)
+    bottom_owner = stack_ops.ring_owner(geometry, state, stack_ops.bottom_ring_index(geometry, state, cell))
+    cells[BOTTOM * cell_count + cell] = relative_seat(state, bottom_owner)
+
     depth = -1
-    ring = stack_ops.top_ring_index(g, s, cell)
+    ring = stack_ops.top_ring_index(geometry, state, cell)
     while ring != at.NONE:
-        seat = relative_seat(s, stack_ops.ring_owner(g, s, ring))
-        field = (RINGS + seat - 1) * n + cell
+        seat = relative_seat(state, stack_ops.ring_owner(geometry, state, ring))
+        field = (RINGS + seat - 1) * cell_count + cell
         cells[field] = min(cells[field] + 1, CLIP)
         if 0 <= depth < DEPTHS:
-            cells[(SECOND + depth) * n + cell] = seat
+            cells[(SECOND + depth) * cell_count + cell] = seat
         depth += 1
-        ring = stack_ops.ring_below(g, s, ring)
+        ring = stack_ops.ring_below(geometry, state, ring)
 
 
 @kernel
-def observe_cells(g: Table, s: Words, cells: Words) -> None:
+def observe_cells(geometry: Table, state: Words, cells: Words) -> None:
     """Write the cell fields, [fields * cells]."""
-    n = g[at.CELLS]
-    for i in range(len(CELL_FIELDS) * n):
+    cell_count = geometry[at.CELLS]
+    for i in range(len(CELL_FIELDS) * cell_count):
         cells[i] = 0
-    seats = 0  # the relative seat of each seat, in digits of four bits
-    for seat in range(1, s[at.SEATS] + 1):
-        seats |= relative_seat(s, seat) << (4 * seat)
+
+    # Each of these integers is a lookup table from a cell code to a relative seat, one digit per code. They replace
+    # branches that the CPU cannot predict.
+    seats = 0
+    for seat in range(1, state[at.SEATS] + 1):
+        seats |= relative_seat(state, seat) << (DIGIT_BITS * seat)
     markers = seats
-    stacks = seats << (4 * at.STACK)
-    collapsed = seats << (4 * at.COLLAPSED)
-    for cell in range(n):  # without branches, which nothing could predict
-        digit = 4 * s[at.CODE + cell]
-        cells[MARKER * n + cell] = (markers >> digit) & 15
-        cells[CONTROLLER * n + cell] = (stacks >> digit) & 15
-        cells[COLLAPSED * n + cell] = (collapsed >> digit) & 15
-    for cell in range(n):
-        if cells[CONTROLLER * n + cell] != 0:
-            observe_stack(g, s, cell, cells)
+    stacks = seats << (DIGIT_BITS * at.STACK)
+    collapsed = seats << (DIGIT_BITS * at.COLLAPSED)
+    for cell in range(cell_count):
+        digit = DIGIT_BITS * state[at.CODE + cell]
+        cells[MARKER * cell_count + cell] = (markers >> digit) & DIGIT_MASK
+        cells[CONTROLLER * cell_count + cell] = (stacks >> digit) & DIGIT_MASK
+        cells[COLLAPSED * cell_count + cell] = (collapsed >> digit) & DIGIT_MASK
+
+    for cell in range(cell_count):
+        if cells[CONTROLLER * cell_count + cell] != 0:
+            observe_stack(geometry, state, cell, cells)
+
+    # Set the four bits of the field "role".
     for bit in range(4):
-        cell = s[at.MUST_MOVE]
+        cell = state[at.MUST_MOVE]
         if bit == 1:
-            cell = s[at.ACTIVE]
+            cell = state[at.ACTIVE]
         elif bit == 2:
-            cell = s[at.PENDING_FROM]
+            cell = state[at.PENDING_FROM]
         elif bit == 3:
-            cell = s[at.PENDING_TO]
+            cell = state[at.PENDING_TO]
         if cell != at.NONE:
-            cells[ROLE * n + cell] += 1 << bit
+            cells[ROLE * cell_count + cell] += 1 << bit
 
 
 @kernel
-def observe_globals(s: Words, values: Words) -> None:
-    """Write the global fields, [fields]."""
-    values[0] = s[at.PHASE]
-    values[1] = s[at.PENDING]
-    values[2] = s[at.LINE_DUE]
-    values[3] = s[at.REGION_DUE]
-    values[4] = s[at.RECOVERY_TURN]
-    values[5] = s[at.ACTED]
-    values[6] = s[at.SWAP_OPEN]
-    values[7] = relative_seat(s, s[at.LPS_EXCLUSIVE])
-    values[8] = s[at.LPS_COUNT]
-    values[9] = s[at.SEATS]
-    values[10] = s[at.LINE_LENGTH]
-    values[11] = s[at.TURN]
-    values[12] = s[at.PLAYER]
-    values[13] = relative_seat(s, s[at.LPS_FIRST])
+def observe_globals(state: Words, values: Words) -> None:
+    """Write the global fields, in the order of GLOBAL_FIELDS."""
+    values[0] = state[at.PHASE]
+    values[1] = state[at.PENDING]
+    values[2] = state[at.LINE_DUE]
+    values[3] = state[at.REGION_DUE]
+    values[4] = state[at.RECOVERY_TURN]
+    values[5] = state[at.ACTED]
+    values[6] = state[at.SWAP_OPEN]
+    values[7] = relative_seat(state, state[at.LPS_EXCLUSIVE])
+    values[8] = state[at.LPS_COUNT]
+    values[9] = state[at.SEATS]
+    values[10] = state[at.LINE_LENGTH]
+    values[11] = state[at.TURN]
+    values[12] = state[at.PLAYER]
+    values[13] = relative_seat(state, state[at.LPS_FIRST])
+
+    # Each field of PER_SEAT has four entries. Those of absent seats stay zero.
     for i in range(PER_SEAT_START, len(GLOBAL_FIELDS)):
         values[i] = 0
-    for r in range(s[at.SEATS]):
-        seat = (s[at.PLAYER] - 1 + r) % s[at.SEATS] + 1
-        i = PER_SEAT_START + r
-        values[i] = s[at.HAND + seat]
-        values[i + 4] = s[at.ELIMINATED + seat]
-        values[i + 8] = s[at.TERRITORY + seat]
-        values[i + 12] = s[at.MARKERS + seat]
-        values[i + 16] = s[at.STACKS + seat]
-        values[i + 20] = s[at.RINGS + seat]
-        values[i + 24] = s[at.LPS_ACTION + seat]
+    for relative in range(state[at.SEATS]):
+        seat = (state[at.PLAYER] - 1 + relative) % state[at.SEATS] + 1
+        i = PER_SEAT_START + relative
+        values[i] = state[at.HAND + seat]
+        values[i + 4] = state[at.ELIMINATED + seat]
+        values[i + 8] = state[at.TERRITORY + seat]
+        values[i + 12] = state[at.MARKERS + seat]
+        values[i + 16] = state[at.STACKS + seat]
+        values[i + 20] = state[at.RINGS + seat]
+        values[i + 24] = state[at.LPS_ACTION + seat]

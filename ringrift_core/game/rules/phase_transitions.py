@@ -10,152 +10,155 @@ from ringrift_core.game.rules.victory import end_game, end_game_if_won, owns_rin
 
 
 @kernel
-def enter_line_phase(s: Words) -> None:
-    """Movement is over."""
-    s[at.PHASE] = at.LINES
-    s[at.MUST_MOVE] = at.NONE
-    s[at.ACTIVE] = at.NONE
+def enter_line_phase(state: Words) -> None:
+    """End the movement and begin to process lines."""
+    state[at.PHASE] = at.LINES
+    state[at.MUST_MOVE] = at.NONE
+    state[at.ACTIVE] = at.NONE
 
 
 @kernel
-def advance_after_move(g: Table, s: Words, landing: int, captured: bool) -> None:
-    """A move opens `capture`, a capture `chain_capture`, if the stack can capture next (R073, R103)."""
-    mine = s[at.CODE + landing] == at.STACK + s[at.PLAYER]
-    if not mine or not can_capture_from(g, s, landing):
-        enter_line_phase(s)
+def advance_after_move(geometry: Table, state: Words, landing: int, captured: bool) -> None:
+    """Enter `capture` after a move, `chain_capture` after a capture, or lines if no capture is left (R073, R103)."""
+    is_own_stack = state[at.CODE + landing] == at.STACK + state[at.PLAYER]
+    if not is_own_stack or not can_capture_from(geometry, state, landing):
+        enter_line_phase(state)
         return
-    s[at.PHASE] = at.CHAIN if captured else at.CAPTURE
-    s[at.ACTIVE] = landing
-    if s[at.MUST_MOVE] != at.NONE:
-        s[at.MUST_MOVE] = landing
+    state[at.PHASE] = at.CHAIN if captured else at.CAPTURE
+    state[at.ACTIVE] = landing
+    if state[at.MUST_MOVE] != at.NONE:
+        state[at.MUST_MOVE] = landing
 
 
 @kernel
-def advance_after_line(g: Table, s: Words, costs_ring: bool) -> None:
-    """A line was collapsed: payment, the next line, or territory (R122, R123)."""
-    if costs_ring and s[at.STACKS + s[at.PLAYER]] > 0:
-        s[at.LINE_DUE] = 1
-    elif not has_line(g, s):
-        enter_territory_phase(s)
+def advance_after_line(geometry: Table, state: Words, costs_ring: bool) -> None:
+    """Continue after a collapsed line with its payment, the next line, or the territory phase (R122, R123)."""
+    if costs_ring and state[at.STACKS + state[at.PLAYER]] > 0:
+        state[at.LINE_DUE] = 1
+    elif not has_line(geometry, state):
+        enter_territory_phase(state)
 
 
 @kernel
-def enter_territory_phase(s: Words) -> None:
-    """Line processing is over."""
-    s[at.PHASE] = at.TERRITORY_PHASE
-    s[at.MUST_MOVE] = at.NONE
+def enter_territory_phase(state: Words) -> None:
+    """End the line phase and begin to process regions."""
+    state[at.PHASE] = at.TERRITORY_PHASE
+    state[at.MUST_MOVE] = at.NONE
 
 
 @kernel
-def is_elimination_forced(s: Words) -> bool:
-    """R205: the mover did nothing this turn and controls a stack."""
-    return s[at.ACTED] == 0 and s[at.STACKS + s[at.PLAYER]] > 0
+def is_elimination_forced(state: Words) -> bool:
+    """True when the mover did nothing this turn and controls a stack (R205)."""
+    return state[at.ACTED] == 0 and state[at.STACKS + state[at.PLAYER]] > 0
 
 
 @kernel
-def advance_after_no_line(g: Table, s: Words, w: Words, out: Words) -> None:
-    """no_line_action: territory, or straight to forced elimination when no region is processable either."""
-    enter_territory_phase(s)
-    if is_elimination_forced(s) and list_regions(g, s, w, out) == 0:
-        s[at.PHASE] = at.FORCED
+def advance_after_no_line(geometry: Table, state: Words, scratch: Words, out: Words) -> None:
+    """Enter the territory phase, or forced elimination if that is due and no region can be claimed."""
+    enter_territory_phase(state)
+    if is_elimination_forced(state) and list_regions(geometry, state, scratch, out) == 0:
+        state[at.PHASE] = at.FORCED
 
 
 @kernel
-def leave_territory_phase(g: Table, s: Words) -> None:
-    """Territory was skipped or empty."""
-    if is_elimination_forced(s):
-        s[at.PHASE] = at.FORCED
+def leave_territory_phase(geometry: Table, state: Words) -> None:
+    """Enter forced elimination if it is due, and otherwise end the turn."""
+    if is_elimination_forced(state):
+        state[at.PHASE] = at.FORCED
     else:
-        end_turn(g, s)
+        end_turn(geometry, state)
 
 
 @kernel
-def advance_after_region(g: Table, s: Words, w: Words, out: Words) -> None:
-    """Another region, or the turn ends."""
-    if list_regions(g, s, w, out) == 0:
-        end_turn(g, s)
+def advance_after_region(geometry: Table, state: Words, scratch: Words, out: Words) -> None:
+    """End the turn, unless the mover can claim another region."""
+    if list_regions(geometry, state, scratch, out) == 0:
+        end_turn(geometry, state)
 
 
 @kernel
-def end_turn(g: Table, s: Words) -> None:
+def end_turn(geometry: Table, state: Words) -> None:
     """Record who lost the last ring, test for victory, pass the turn to the next seat that owns a ring."""
-    for seat in range(1, s[at.SEATS] + 1):
-        if s[at.OUT_TURN + seat] == at.NONE and not owns_ring(s, seat):
-            s[at.OUT_TURN + seat] = s[at.TURN]
-    end_game_if_won(g, s)
-    if s[at.REASON] != 0:
+    for seat in range(1, state[at.SEATS] + 1):
+        if state[at.OUT_TURN + seat] == at.NONE and not owns_ring(state, seat):
+            state[at.OUT_TURN + seat] = state[at.TURN]
+    end_game_if_won(geometry, state)
+    if state[at.REASON] != 0:
         return
-    seat = s[at.PLAYER] % s[at.SEATS] + 1
-    while not owns_ring(s, seat):
-        seat = seat % s[at.SEATS] + 1
-    s[at.PLAYER] = seat
-    s[at.TURN] += 1
-    begin_turn(g, s)
+    seat = state[at.PLAYER] % state[at.SEATS] + 1
+    while not owns_ring(state, seat):
+        seat = seat % state[at.SEATS] + 1
+    state[at.PLAYER] = seat
+    state[at.TURN] += 1
+    begin_turn(geometry, state)
 
 
 @kernel
-def begin_turn(g: Table, s: Words) -> None:
+def begin_turn(geometry: Table, state: Words) -> None:
     """Start the mover's turn: last player standing by rounds is tracked here (R172)."""
-    seat = s[at.PLAYER]
-    s[at.PHASE] = at.PLACEMENT
-    s[at.ACTED] = 0
-    s[at.RECOVERY_TURN] = 0
-    track_last_player_standing(s, seat)
-    acts = can_place_move_or_capture(g, s, seat)
-    s[at.LPS_ACTION + seat] = 2 if acts else 1
-    if s[at.LPS_COUNT] < at.LPS_ROUNDS or s[at.LPS_EXCLUSIVE] != seat or not acts:
+    seat = state[at.PLAYER]
+    state[at.PHASE] = at.PLACEMENT
+    state[at.ACTED] = 0
+    state[at.RECOVERY_TURN] = 0
+
+    track_last_player_standing(state, seat)
+    can_act = can_place_move_or_capture(geometry, state, seat)
+    state[at.LPS_ACTION + seat] = 2 if can_act else 1
+
+    # The mover wins after LPS_ROUNDS exclusive rounds, if it is still the only one who can act.
+    if state[at.LPS_COUNT] < at.LPS_ROUNDS or state[at.LPS_EXCLUSIVE] != seat or not can_act:
         return
-    for other in range(1, s[at.SEATS] + 1):
-        if other != seat and owns_ring(s, other) and can_place_move_or_capture(g, s, other):
+    for other in range(1, state[at.SEATS] + 1):
+        if other != seat and owns_ring(state, other) and can_place_move_or_capture(geometry, state, other):
             return
-    end_game(s, at.BY_LPS_ROUNDS, seat)
+    end_game(state, at.BY_LPS_ROUNDS, seat)
 
 
 @kernel
-def track_last_player_standing(s: Words, seat: int) -> None:
+def track_last_player_standing(state: Words, seat: int) -> None:
     """Start a round, or close it when it has come back to its first player."""
-    first = s[at.LPS_FIRST]
-    if first == 0 or not owns_ring(s, first):
-        exclusive = s[at.LPS_EXCLUSIVE]
-        if exclusive == 0 or not owns_ring(s, exclusive):
-            s[at.LPS_EXCLUSIVE] = 0
-            s[at.LPS_COUNT] = 0
-        start_last_standing_round(s, seat)
-    elif first == seat and has_round_started(s):
-        exclusive = only_seat_with_action(s)
+    first = state[at.LPS_FIRST]
+    if first == 0 or not owns_ring(state, first):
+        exclusive = state[at.LPS_EXCLUSIVE]
+        if exclusive == 0 or not owns_ring(state, exclusive):
+            state[at.LPS_EXCLUSIVE] = 0
+            state[at.LPS_COUNT] = 0
+        start_last_standing_round(state, seat)
+    elif first == seat and has_round_started(state):
+        exclusive = only_seat_with_action(state)
         if exclusive == 0:
-            s[at.LPS_COUNT] = 0
-        elif exclusive == s[at.LPS_EXCLUSIVE]:
-            s[at.LPS_COUNT] += 1
+            state[at.LPS_COUNT] = 0
+        elif exclusive == state[at.LPS_EXCLUSIVE]:
+            state[at.LPS_COUNT] += 1
         else:
-            s[at.LPS_COUNT] = 1
-        s[at.LPS_EXCLUSIVE] = exclusive
-        start_last_standing_round(s, seat)
+            state[at.LPS_COUNT] = 1
+        state[at.LPS_EXCLUSIVE] = exclusive
+        start_last_standing_round(state, seat)
 
 
 @kernel
-def start_last_standing_round(s: Words, seat: int) -> None:
-    """A new round with `seat` as its first player."""
-    s[at.LPS_FIRST] = seat
-    for other in range(1, s[at.SEATS] + 1):
-        s[at.LPS_ACTION + other] = 0
+def start_last_standing_round(state: Words, seat: int) -> None:
+    """Start a round of last player standing with `seat` as its first player."""
+    state[at.LPS_FIRST] = seat
+    for other in range(1, state[at.SEATS] + 1):
+        state[at.LPS_ACTION + other] = 0
 
 
 @kernel
-def has_round_started(s: Words) -> bool:
+def has_round_started(state: Words) -> bool:
     """True when some seat has begun a turn in this round."""
-    for seat in range(1, s[at.SEATS] + 1):
-        if s[at.LPS_ACTION + seat] != 0:
+    for seat in range(1, state[at.SEATS] + 1):
+        if state[at.LPS_ACTION + seat] != 0:
             return True
     return False
 
 
 @kernel
-def only_seat_with_action(s: Words) -> int:
+def only_seat_with_action(state: Words) -> int:
     """The only seat with rings that had a real action in this round, 0 when none or several."""
     active = 0
-    for seat in range(1, s[at.SEATS] + 1):
-        if owns_ring(s, seat) and s[at.LPS_ACTION + seat] == 2:
+    for seat in range(1, state[at.SEATS] + 1):
+        if owns_ring(state, seat) and state[at.LPS_ACTION + seat] == 2:
             if active != 0:
                 return 0
             active = seat

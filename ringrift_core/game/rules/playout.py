@@ -17,25 +17,25 @@ def next_random(value: int) -> int:
 
 
 @kernel
-def play_random_game(g: Table, s: Words, w: Words, out: Words, value: int, plies: int) -> int:
+def play_random_game(geometry: Table, state: Words, scratch: Words, out: Words, value: int, plies: int) -> int:
     """Play random decisions until the game ends or `plies` plies are complete; return the generator's value."""
-    while s[at.PLY] < plies:
-        count = list_legal(g, s, w, out)
+    while state[at.PLY] < plies:
+        count = list_legal(geometry, state, scratch, out)
         if count == 0:
             break
         value = next_random(value)
-        apply_action(g, s, w, out, out[value * count // LEHMER_MODULUS])
+        apply_action(geometry, state, scratch, out, out[value * count // LEHMER_MODULUS])
     return value
 
 
 @entry("g states states lists longs int", parallel=True)
-def play_random(g: Table, states: Rows, w: Rows, out: Rows, values: Words, plies: int) -> None:
-    """Play every game on at random; states [batch, words], w and out one scratch row per chunk, values [batch].
+def play_random(geometry: Table, states: Rows, scratch: Rows, out: Rows, values: Words, plies: int) -> None:
+    """Continue every game with random decisions. `values` [batch] holds the state of each game's generator.
 
-    A chunk of consecutive games is one parallel task.
+    A chunk of consecutive games is one parallel task, and has one row of `scratch` and of `out`.
     """
-    chunks = len(w)
+    chunks = len(scratch)
     batch = len(states)
     for chunk in numba.prange(chunks):
         for i in range(chunk * batch // chunks, (chunk + 1) * batch // chunks):
-            values[i] = play_random_game(g, states[i], w[chunk], out[chunk], values[i], plies)
+            values[i] = play_random_game(geometry, states[i], scratch[chunk], out[chunk], values[i], plies)

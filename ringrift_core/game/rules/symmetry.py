@@ -12,84 +12,86 @@ from ringrift_core.game.rules.territory import queue_region_cells
 
 
 @kernel
-def map_cell(g: Table, symmetry: int, cell: int) -> int:
+def map_cell(geometry: Table, symmetry: int, cell: int) -> int:
     """Image of a cell; NONE stays NONE."""
     if cell == at.NONE:
         return cell
-    return g[g[at.SYM_CELL] + symmetry * g[at.CELLS] + cell]
+    return geometry[geometry[at.SYM_CELL] + symmetry * geometry[at.CELLS] + cell]
 
 
 @kernel
-def map_state(g: Table, s: Words, symmetry: int, other: Words) -> None:
-    """Write the image of state `s` to `other`."""
-    for i in range(len(s)):
-        other[i] = s[i]
-    n = g[at.CELLS]
-    for cell in range(n):
-        to = map_cell(g, symmetry, cell)
-        other[at.CODE + to] = s[at.CODE + cell]
-        for block in range(1, 5):
-            other[at.CODE + 1 + block * n + to] = s[at.CODE + 1 + block * n + cell]
-    other[at.MUST_MOVE] = map_cell(g, symmetry, s[at.MUST_MOVE])
-    other[at.ACTIVE] = map_cell(g, symmetry, s[at.ACTIVE])
-    other[at.PENDING_FROM] = map_cell(g, symmetry, s[at.PENDING_FROM])
-    other[at.PENDING_TO] = map_cell(g, symmetry, s[at.PENDING_TO])
+def map_state(geometry: Table, state: Words, symmetry: int, image: Words) -> None:
+    """Write the image of state `state` to `image`."""
+    for i in range(len(state)):
+        image[i] = state[i]
+    cell_count = geometry[at.CELLS]
+    for cell in range(cell_count):
+        image_cell = map_cell(geometry, symmetry, cell)
+        image[at.CODE + image_cell] = state[at.CODE + cell]
+        for block in range(1, 5):  # height, cap, top ring and bottom ring
+            image[at.CODE + 1 + block * cell_count + image_cell] = state[at.CODE + 1 + block * cell_count + cell]
+    image[at.MUST_MOVE] = map_cell(geometry, symmetry, state[at.MUST_MOVE])
+    image[at.ACTIVE] = map_cell(geometry, symmetry, state[at.ACTIVE])
+    image[at.PENDING_FROM] = map_cell(geometry, symmetry, state[at.PENDING_FROM])
+    image[at.PENDING_TO] = map_cell(geometry, symmetry, state[at.PENDING_TO])
 
 
 @kernel
-def map_ray(g: Table, symmetry: int, ray: int) -> int:
+def map_ray(geometry: Table, symmetry: int, ray: int) -> int:
     """Image of a RAY position: the same distance along the image of the direction."""
-    dirs = g[at.DIRS]
-    source = g[g[at.RAY_FROM] + ray]
-    direction = g[g[at.RAY_DIR] + ray]
-    distance = ray - g[g[at.RAY_START] + source * dirs + direction]
-    turned = g[g[at.SYM_DIR] + symmetry * dirs + direction]
-    return g[g[at.RAY_START] + map_cell(g, symmetry, source) * dirs + turned] + distance
+    dirs = geometry[at.DIRS]
+    source = geometry[geometry[at.RAY_FROM] + ray]
+    direction = geometry[geometry[at.RAY_DIR] + ray]
+    distance = ray - geometry[geometry[at.RAY_START] + source * dirs + direction]
+    image_direction = geometry[geometry[at.SYM_DIR] + symmetry * dirs + direction]
+    image_source = map_cell(geometry, symmetry, source)
+    return geometry[geometry[at.RAY_START] + image_source * dirs + image_direction] + distance
 
 
 @kernel
-def map_line(g: Table, s: Words, symmetry: int, rest: int, whole: bool) -> int:
-    """Image of a LINE id without its base: the first cell may be the last one's image."""
-    axes = g[at.AXES]
-    cell = rest // axes
-    axis = rest % axes
-    length = s[at.LINE_LENGTH]
-    if whole and s[at.PENDING] == at.LINE_OPTION:
-        length = line_after_slide(g, s, s[at.PENDING_FROM], s[at.PENDING_TO], axis)[1]
-    elif whole:
-        length = marker_run_length(g, s, cell, axis)
+def map_line(geometry: Table, state: Words, symmetry: int, index: int, is_whole_line: bool) -> int:
+    """Map a LINE id, given as an index into its block of ids."""
+    axes = geometry[at.AXES]
+    cell = index // axes
+    axis = index % axes
+    length = state[at.LINE_LENGTH]
+    if is_whole_line and state[at.PENDING] == at.LINE_OPTION:
+        length = line_after_slide(geometry, state, state[at.PENDING_FROM], state[at.PENDING_TO], axis)[1]
+    elif is_whole_line:
+        length = marker_run_length(geometry, state, cell, axis)
     last = cell
     for _ in range(length - 1):
-        last = next_cell_on_axis(g, last, axis)
-    first = min(map_cell(g, symmetry, cell), map_cell(g, symmetry, last))
-    return first * axes + g[g[at.SYM_AXIS] + symmetry * axes + axis]
+        last = next_cell_on_axis(geometry, last, axis)
+    # A line is named after its lowest cell, and the symmetry may reverse the line.
+    first = min(map_cell(geometry, symmetry, cell), map_cell(geometry, symmetry, last))
+    return first * axes + geometry[geometry[at.SYM_AXIS] + symmetry * axes + axis]
 
 
 @kernel
-def map_region(g: Table, s: Words, w: Words, symmetry: int, rest: int) -> int:
-    """Image of a REGION id without its base: the lowest image of its cells."""
-    relative = rest % at.REGION_COLOURS
-    size = queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, relative)
-    lowest = g[at.CELLS]
+def map_region(geometry: Table, state: Words, scratch: Words, symmetry: int, index: int) -> int:
+    """Map a REGION id, given as an index into its block of ids. A region is named after its lowest cell."""
+    relative = index % at.REGION_COLOURS
+    size = queue_region_cells(geometry, state, scratch, geometry[at.CELLS] + 1, index // at.REGION_COLOURS, relative)
+    lowest = geometry[at.CELLS]
     for i in range(size):
-        lowest = min(lowest, map_cell(g, symmetry, w[i]))
+        lowest = min(lowest, map_cell(geometry, symmetry, scratch[i]))
     return lowest * at.REGION_COLOURS + relative
 
 
 @kernel
-def map_action(g: Table, s: Words, w: Words, symmetry: int, action: int) -> int:
-    """Id, in the image of state `s`, of the image of a decision that is legal in `s`."""
-    if action >= g[at.SPECIAL_ID]:
+def map_action(geometry: Table, state: Words, scratch: Words, symmetry: int, action: int) -> int:
+    """Map a decision that is legal in `state` to the corresponding decision in the image of that state."""
+    if action >= geometry[at.SPECIAL_ID]:
         return action
-    if action >= g[at.REGION_ID]:
-        return g[at.REGION_ID] + map_region(g, s, w, symmetry, action - g[at.REGION_ID])
-    if action >= g[at.ELIM_ID]:
-        return g[at.ELIM_ID] + map_cell(g, symmetry, action - g[at.ELIM_ID])
-    if action >= g[at.LINE_SEG_ID]:
-        return g[at.LINE_SEG_ID] + map_line(g, s, symmetry, action - g[at.LINE_SEG_ID], False)
-    if action >= g[at.LINE_ALL_ID]:
-        return g[at.LINE_ALL_ID] + map_line(g, s, symmetry, action - g[at.LINE_ALL_ID], True)
-    if action >= g[at.RAY_ID]:
-        return g[at.RAY_ID] + map_ray(g, symmetry, action - g[at.RAY_ID])
+    if action >= geometry[at.REGION_ID]:
+        return geometry[at.REGION_ID] + map_region(geometry, state, scratch, symmetry, action - geometry[at.REGION_ID])
+    if action >= geometry[at.ELIM_ID]:
+        return geometry[at.ELIM_ID] + map_cell(geometry, symmetry, action - geometry[at.ELIM_ID])
+    if action >= geometry[at.LINE_SEG_ID]:
+        return geometry[at.LINE_SEG_ID] + map_line(geometry, state, symmetry, action - geometry[at.LINE_SEG_ID], False)
+    if action >= geometry[at.LINE_ALL_ID]:
+        return geometry[at.LINE_ALL_ID] + map_line(geometry, state, symmetry, action - geometry[at.LINE_ALL_ID], True)
+    if action >= geometry[at.RAY_ID]:
+        return geometry[at.RAY_ID] + map_ray(geometry, symmetry, action - geometry[at.RAY_ID])
     cell = action // at.PLACE_MAX
-    return map_cell(g, symmetry, cell) * at.PLACE_MAX + action % at.PLACE_MAX
+    return map_cell(geometry, symmetry, cell) * at.PLACE_MAX + action % at.PLACE_MAX

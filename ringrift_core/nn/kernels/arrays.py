@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 
 from numba import types
 
-from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words
+from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, register_named_tuple
 
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]
-Single: Any = types.float32  # with Python's numbers all would be computed in 64 bits
+Single: Any = types.float32  # Python's floats would make numba compute in 64 bits
 ZERO = Single(0)
 ONE = Single(1)
 
@@ -25,10 +25,10 @@ POOL = 2  # NONE for a block that does not pool
 CELL = 0  # row of `planes`; after the cells there is one for SPECIAL ids
 PLANE = 1
 LANDING = 2  # cell of a RAY id, NONE for others
-BIAS = 3  # its number in `reach`
+BIAS = 3  # index of a RAY id's bias in `reach`
 
 NONE = -1
-TAPS = 9  # of a convolution; hex boards use seven of them
+TAPS = 9  # taps of a 3x3 convolution; hex boards use seven of them
 
 
 class TrunkWeightArrays(NamedTuple):
@@ -36,7 +36,7 @@ class TrunkWeightArrays(NamedTuple):
 
     table: FloatRows  # [value of a cell field][channel]
     fields: Rows  # int64 [cell fields, 3] first row of the table, largest value, least value that sets a plane
-    matrices: Floats  # those of the heads, too
+    matrices: Floats  # all weight matrices, including those of the heads
     blocks: Rows  # int64 [blocks, 3]
     biases: FloatRows  # [2 * blocks][channel][lane]
     seen: Rows  # int64 [pairs, 2] the neighbours of cells, themselves included: offset of the cell, tap
@@ -46,7 +46,7 @@ class TrunkWeightArrays(NamedTuple):
 class PolicyHeadArrays(NamedTuple):
     """The policy head."""
 
-    planes: int  # where their matrix begins
+    planes: int  # offset of the policy planes' matrix in `matrices`
     planes_bias: Floats  # [plane][lane]
     special: int  # where the matrix of SPECIAL ids begins
     special_bias: Floats  # [id][lane]
@@ -59,10 +59,10 @@ class Scratch(NamedTuple):
 
     x: FloatRows  # [cell][channel][lane]
     active: FloatRows  # relu(x)
-    hidden: FloatRows  # between the convolutions of a block
+    hidden: FloatRows  # activations between the two convolutions of a block
     pooled: FloatRows  # [2][channel][lane] mean and largest value over the cells
     shift: Floats  # [channel][lane] what a convolution adds to each cell
-    turned: Floats  # [lane][channel] of one cell
+    turned: Floats  # [lane][channel] one cell, transposed
     planes: FloatRows  # [cell + 1][plane][lane] what logits are read from
 
 
@@ -70,43 +70,69 @@ class Int8Trunk(NamedTuple):
     """The blocks of a trunk in int8, and scratch memory for one position, whose cells are computed in tiles."""
 
     matrices: Rows  # int32 [convolution][part] of [tap][quad][output of the part]; none for a net in fp32
-    weight_scales: FloatRows  # [convolution][output] what 1 stands for in a matrix
+    weight_scales: FloatRows  # [convolution][output] the real value of one integer step of a weight
     input_scales: FloatRows  # [convolution][input] what an input is multiplied by before it is rounded
     pools: FloatRows  # [block][pooled feature] of [channel]; zeros for a block that does not pool
     around: Sequence[Rows]  # int64 [tile][tap][cell of the tile] where that neighbour begins in `rounded`
     x: Floats  # [cell][channel]
-    hidden: Floats  # between the convolutions of a block
+    hidden: Floats  # activations between the two convolutions of a block
     scaled: Floats  # the input of a convolution times its scales
     rounded: Words  # int8 [cell + 1][channel] the input of a convolution, then zeros for what is off the board
     pooled: Floats  # [2][channel] mean and largest value over the cells
     shift: Floats  # [channel] what a convolution adds to each cell
-    scale: Floats  # [channel] what 1 stands for in its sums
+    scale: Floats  # [channel] the real value of one integer step of a convolution's sums
 
 
-FLOATS, FLOAT_ROWS, LONGS, LONG_ROWS = (ARGUMENTS[it] for it in ("floats", "floats_rows", "longs", "longs_rows"))
-ARGUMENTS["trunk"] = types.NamedTuple(
-    (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS), TrunkWeightArrays
+FLOATS = ARGUMENTS["floats"]
+FLOAT_ROWS = ARGUMENTS["floats_rows"]
+LONGS = ARGUMENTS["longs"]
+LONG_ROWS = ARGUMENTS["longs_rows"]
+
+register_named_tuple(
+    "trunk",
+    TrunkWeightArrays,
+    table=FLOAT_ROWS,
+    fields=LONG_ROWS,
+    matrices=FLOATS,
+    blocks=LONG_ROWS,
+    biases=FLOAT_ROWS,
+    seen=LONG_ROWS,
+    first=LONGS,
 )
-ARGUMENTS["policy"] = types.NamedTuple(
-    (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]), PolicyHeadArrays
+register_named_tuple(
+    "policy",
+    PolicyHeadArrays,
+    planes="int",
+    planes_bias=FLOATS,
+    special="int",
+    special_bias=FLOATS,
+    reach=FLOATS,
+    ids="ints_rows",
 )
-ARGUMENTS["rounded"] = types.NamedTuple(
-    (
-        ARGUMENTS["ints_rows"],
-        FLOAT_ROWS,
-        FLOAT_ROWS,
-        FLOAT_ROWS,
-        types.Array(types.int64, 3, "C"),
-        FLOATS,
-        FLOATS,
-        FLOATS,
-        ARGUMENTS["flags"],
-        FLOATS,
-        FLOATS,
-        FLOATS,
-    ),
+register_named_tuple(
+    "rounded",
     Int8Trunk,
+    matrices="ints_rows",
+    weight_scales=FLOAT_ROWS,
+    input_scales=FLOAT_ROWS,
+    pools=FLOAT_ROWS,
+    around=types.Array(types.int64, 3, "C"),
+    x=FLOATS,
+    hidden=FLOATS,
+    scaled=FLOATS,
+    rounded="flags",
+    pooled=FLOATS,
+    shift=FLOATS,
+    scale=FLOATS,
 )
-ARGUMENTS["work"] = types.NamedTuple(
-    (FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOATS, FLOATS, FLOAT_ROWS), Scratch
+register_named_tuple(
+    "work",
+    Scratch,
+    x=FLOAT_ROWS,
+    active=FLOAT_ROWS,
+    hidden=FLOAT_ROWS,
+    pooled=FLOAT_ROWS,
+    shift=FLOATS,
+    turned=FLOATS,
+    planes=FLOAT_ROWS,
 )

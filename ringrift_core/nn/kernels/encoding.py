@@ -1,7 +1,7 @@
-"""From states and legal ids to the arrays that a net takes.
+"""Encodes states and legal ids as the arrays that a net takes.
 
-A LINE or REGION id names one cell of what it is about; the net scores it as the mean over all its cells, its *members*,
-so that the naming cell does not matter.
+A LINE or REGION id names only one cell of its line or region. The net scores it as the mean over all these cells, its
+*members*, so that the naming cell does not matter.
 """
 
 from ringrift_core.game.rules import array_layout as at
@@ -13,58 +13,70 @@ from ringrift_core.game.rules.territory import queue_region_cells
 
 
 @entry("g states longs bytes states")
-def observe_states(g: Table, states: Rows, rows: Words, cells: Rows, values: Rows) -> None:
+def observe_states(geometry: Table, states: Rows, rows: Words, cells: Rows, values: Rows) -> None:
     """Write the cell fields [k, fields * cells] and the global fields [k, fields] of each row, on one thread."""
     for i in range(len(rows)):
-        observe_cells(g, states[rows[i]], cells[i])
+        observe_cells(geometry, states[rows[i]], cells[i])
         observe_globals(states[rows[i]], values[i])
 
 
 @kernel
-def write_line_cells(g: Table, s: Words, w: Words, rest: int, whole: bool) -> int:
-    """Write the cells of a LINE id without its base to w[0:size]; return the size."""
-    cell = rest // g[at.AXES]
-    axis = rest % g[at.AXES]
-    length = s[at.LINE_LENGTH]
-    if whole and s[at.PENDING] == at.LINE_OPTION:
-        length = line_after_slide(g, s, s[at.PENDING_FROM], s[at.PENDING_TO], axis)[1]
-    elif whole:
-        length = marker_run_length(g, s, cell, axis)
+def write_line_cells(geometry: Table, state: Words, scratch: Words, index: int, is_whole_line: bool) -> int:
+    """Write the cells of a LINE id without its base to scratch[0:size]; return the size."""
+    cell = index // geometry[at.AXES]
+    axis = index % geometry[at.AXES]
+    length = state[at.LINE_LENGTH]
+    if is_whole_line and state[at.PENDING] == at.LINE_OPTION:
+        length = line_after_slide(geometry, state, state[at.PENDING_FROM], state[at.PENDING_TO], axis)[1]
+    elif is_whole_line:
+        length = marker_run_length(geometry, state, cell, axis)
     for i in range(length):
-        w[i] = cell
-        cell = next_cell_on_axis(g, cell, axis)
+        scratch[i] = cell
+        cell = next_cell_on_axis(geometry, cell, axis)
     return length
 
 
 @kernel
-def write_action_cells(g: Table, s: Words, w: Words, action: int) -> int:
-    """Write the member cells of a LINE or REGION id to w[0:size]; return the size, 0 for other ids."""
-    if action >= g[at.SPECIAL_ID]:
+def write_action_cells(geometry: Table, state: Words, scratch: Words, action: int) -> int:
+    """Write the member cells of a LINE or REGION id to scratch[0:size]; return the size, 0 for other ids."""
+    if action >= geometry[at.SPECIAL_ID]:
         return 0
-    if action >= g[at.REGION_ID]:
-        rest = action - g[at.REGION_ID]
-        return queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
-    if action >= g[at.ELIM_ID] or action < g[at.LINE_ALL_ID]:
+    if action >= geometry[at.REGION_ID]:
+        index = action - geometry[at.REGION_ID]
+        return queue_region_cells(
+            geometry, state, scratch, geometry[at.CELLS] + 1, index // at.REGION_COLOURS, index % at.REGION_COLOURS
+        )
+    if action >= geometry[at.ELIM_ID] or action < geometry[at.LINE_ALL_ID]:
         return 0
-    if action >= g[at.LINE_SEG_ID]:
-        return write_line_cells(g, s, w, action - g[at.LINE_SEG_ID], False)
-    return write_line_cells(g, s, w, action - g[at.LINE_ALL_ID], True)
+    if action >= geometry[at.LINE_SEG_ID]:
+        return write_line_cells(geometry, state, scratch, action - geometry[at.LINE_SEG_ID], False)
+    return write_line_cells(geometry, state, scratch, action - geometry[at.LINE_ALL_ID], True)
 
 
 @entry("g states longs states longs ids ints ints")
 def list_action_cells(
-    g: Table, states: Rows, rows: Words, w: Rows, offsets: Words, ids: Words, of: Words, cells: Words
+    geometry: Table,
+    states: Rows,
+    rows: Words,
+    scratch: Rows,
+    offsets: Words,
+    ids: Words,
+    member_of: Words,
+    cells: Words,
 ) -> int:
-    """Write, for each member, the index of its id in `ids` and its cell, as far as they fit; return how many."""
-    k = 0
+    """List the members of all ids: their cells in `cells`, and the index of their id in `member_of`.
+
+    Returns the number of members. If that exceeds the length of the arrays, the rest was not written.
+    """
+    count = 0
     for i in range(len(rows)):
         for position in range(offsets[i], offsets[i + 1]):
-            if ids[position] < g[at.LINE_ALL_ID]:
+            if ids[position] < geometry[at.LINE_ALL_ID]:
                 continue
-            size = write_action_cells(g, states[rows[i]], w[0], ids[position])
+            size = write_action_cells(geometry, states[rows[i]], scratch[0], ids[position])
             for j in range(size):
-                if k < len(of):
-                    of[k] = position
-                    cells[k] = w[0][j]
-                k += 1
-    return k
+                if count < len(member_of):
+                    member_of[count] = position
+                    cells[count] = scratch[0][j]
+                count += 1
+    return count

@@ -35,10 +35,8 @@ def matmul_tile(
     """Add to out[tile:][output][lane] the products of x[start:][depth][lane] and matrix[first:][depth][output]."""
 
     def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        out, x, matrix = (
-            context.make_array(signature.args[at])(context, builder, arguments[at]).data for at in (0, 2, 4)
-        )
-        tile, start, first, depth = (arguments[at] for at in (1, 3, 5, 6))
+        out, x, matrix = (context.make_array(signature.args[i])(context, builder, arguments[i]).data for i in (0, 2, 4))
+        tile, start, first, depth = (arguments[i] for i in (1, 3, 5, 6))
 
         def vector(array: Value, index: Value) -> Value:
             return builder.bitcast(builder.gep(array, [index]), VECTOR.as_pointer())
@@ -46,13 +44,17 @@ def matmul_tile(
         def plus(index: Value, number: int) -> Value:
             return builder.add(index, LONG(number))
 
-        add = cgutils.get_or_insert_function(
+        multiply_add = cgutils.get_or_insert_function(
             builder.module, ir.FunctionType(VECTOR, [VECTOR] * 3), f"llvm.fmuladd.v{LANES}f32"
         )
+
+        # Load the tile's sums.
         pointers = [vector(out, plus(tile, output * LANES)) for output in range(OUTPUTS)]
         sums = [cgutils.alloca_once(builder, VECTOR) for _ in pointers]  # LLVM makes registers of them
         for pointer, total in zip(pointers, sums, strict=True):
             builder.store(builder.load(pointer, align=4), total)
+
+        # For each input, broadcast one weight per output to all lanes, and accumulate its product with the input.
         with cgutils.for_range_slice(builder, LONG(0), depth, LONG(1), LONG) as (row, _):
             values = builder.load(vector(x, builder.add(start, builder.mul(row, LONG(LANES)))), align=4)
             factors = builder.add(first, builder.mul(row, LONG(OUTPUTS)))
@@ -60,7 +62,8 @@ def matmul_tile(
                 factor = builder.load(builder.gep(matrix, [plus(factors, output)]))
                 first_lane = builder.insert_element(UNDEFINED, factor, INT(0))
                 factor = builder.shuffle_vector(first_lane, UNDEFINED, SPLAT_MASK)
-                builder.store(builder.call(add, [factor, values, builder.load(total)]), total)
+                builder.store(builder.call(multiply_add, [factor, values, builder.load(total)]), total)
+
         for pointer, total in zip(pointers, sums, strict=True):
             builder.store(builder.load(total), pointer, align=4)
         return context.get_dummy_value()

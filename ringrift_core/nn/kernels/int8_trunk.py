@@ -1,6 +1,6 @@
 """The trunk with convolutions in int8; everything between them stays in fp32.
 
-It computes one position after the other, so that a few cost no more each than many. Weights have a scale for each
+It computes one position at a time, so small batches are as efficient as large ones. Weights have a scale for each
 output channel, and the input of a convolution has one for each channel and one for the position.
 """
 
@@ -9,7 +9,7 @@ from typing import Any
 from numba import types
 
 from ringrift_core.game.rules.jit import Words, kernel
-from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.nn.kernels import arrays
 from ringrift_core.nn.kernels.arrays import (
     ZERO,
     FloatRows,
@@ -27,25 +27,26 @@ Word: Any = types.int32
 HALF = Single(0.5)
 TOP = Single(BYTE_MAX)
 NAN = Single("nan")
-LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where none is positive
+LEAST_BITS = 1 << 29  # the bits of the float 1e-19, which stands in for the largest value if none is positive
 
 
 @kernel
-def add_pooling_bias(r: Int8Trunk, block: int, cells: int) -> None:
-    """Add to the shift what a block reads from the mean and the largest value of relu(x)."""
-    shift = r.shift
-    pooled = r.pooled
-    channels = len(r.shift)
+def add_pooling_bias(int8: Int8Trunk, block: int, cells: int) -> None:
+    """Add a block's global pooling bias, a linear map of the mean and maximum of relu(x), to `int8.shift`."""
+    shift = int8.shift
+    pooled = int8.pooled
+    channels = len(int8.shift)
     mean = pooled[:channels]
     largest = pooled[channels:]
     for i in range(len(pooled)):
         pooled[i] = ZERO
     for cell in range(cells):
-        source = r.x[cell * channels : (cell + 1) * channels]
+        source = int8.x[cell * channels : (cell + 1) * channels]
         add_rectified_row(mean, source)
         maximise_row(largest, source)
+
     for row in range(len(pooled)):
-        weights = r.pools[block * len(pooled) + row]
+        weights = int8.pools[block * len(pooled) + row]
         factor = pooled[row] / Single(cells if row < channels else 1)
         for i in range(channels):
             shift[i] += weights[i] * factor
@@ -53,67 +54,74 @@ def add_pooling_bias(r: Int8Trunk, block: int, cells: int) -> None:
 
 @kernel
 def quantization_scale(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
-    """The factor that brings the largest value of x to BYTE_MAX; not a number if a value is not.
+    """Return the factor that scales the largest value of x to BYTE_MAX.
 
-    Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
+    Returns NaN if x contains NaN, because rounding to bytes would otherwise hide a broken net.
     """
+    # Positive floats are ordered like their bits, and integer comparisons vectorise.
     bits = x.view(Word)
-    top = Word(LEAST_BITS)
+    largest_bits = Word(LEAST_BITS)
     is_broken = False
     for i in range(len(x)):
-        top = max(top, bits[i])
+        largest_bits = max(largest_bits, bits[i])
         is_broken |= x[i] != x[i]
-    scratch.view(Word)[0] = top
+    scratch.view(Word)[0] = largest_bits
     gain: float = NAN if is_broken else TOP / scratch[0]
     return gain
 
 
 @kernel
-def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool) -> None:
-    """Set `out` to the shift and a convolution of relu(x), or add them to it."""
-    channels = len(r.shift)
-    scaled = r.scaled
-    rounded = r.rounded
+def convolve_int8(int8: Int8Trunk, convolution: int, x: Floats, out: Floats, adds: bool) -> None:
+    """Compute shift + convolution(relu(x)). Add it to `out` if `adds` is set, and otherwise overwrite `out`."""
+    channels = len(int8.shift)
+    scaled = int8.scaled
+    rounded = int8.rounded
+
+    # Scale the input, apply ReLU, and round it to bytes.
     copy_row(scaled, x)
     for first in range(0, len(x), channels):
-        multiply_row(scaled[first:], r.input_scales[number])
-    gain = quantization_scale(scaled, r.scale)
+        multiply_row(scaled[first:], int8.input_scales[convolution])
+    gain = quantization_scale(scaled, int8.scale)
     for i in range(len(scaled)):
         value = scaled[i] * gain
         rounded[i] = Word(value + HALF if value > ZERO else ZERO)
     for i in range(channels):
-        r.scale[i] = r.weight_scales[number][i] / gain
-    for first in range(0, channels, CHANNELS):  # outside, so that these weights stay in the nearest cache
-        matrix = r.matrices[(number * channels + first) // CHANNELS]
-        scale = r.scale[first:]
-        shift = r.shift[first:]
-        for tile in range(len(r.around)):
+        int8.scale[i] = int8.weight_scales[convolution][i] / gain
+
+    # Output channels are the outer loop, so that their weights stay in the L1 cache.
+    for first in range(0, channels, CHANNELS):
+        matrix = int8.matrices[(convolution * channels + first) // CHANNELS]
+        scale = int8.scale[first:]
+        shift = int8.shift[first:]
+        for tile in range(len(int8.around)):
             target = out[tile * CELLS * channels + first :]
-            convolve_tile(target, rounded, r.around[tile], matrix, scale, shift, channels, adds)
+            convolve_tile(target, rounded, int8.around[tile], matrix, scale, shift, channels, adds)
 
 
 @kernel
-def run_int8_block(n: TrunkWeightArrays, r: Int8Trunk, block: int, cells: int) -> None:
+def run_int8_block(trunk: TrunkWeightArrays, int8: Int8Trunk, block: int, cells: int) -> None:
     """Add to x the residual of a block."""
     for step in range(2):
-        number = 2 * block + step
+        convolution = 2 * block + step
         is_second = step == 1
-        for i in range(len(r.shift)):
-            r.shift[i] = n.biases[number][i * LANES]
-        if not is_second and n.blocks[block][at.POOL] != at.NONE:
-            add_pooling_bias(r, block, cells)
-        source, target = (r.hidden, r.x) if is_second else (r.x, r.hidden)
-        convolve_int8(r, number, source[: cells * len(r.shift)], target, is_second)
+        for i in range(len(int8.shift)):
+            int8.shift[i] = trunk.biases[convolution][i * LANES]
+        if not is_second and trunk.blocks[block][arrays.POOL] != arrays.NONE:
+            add_pooling_bias(int8, block, cells)
+        source, target = (int8.hidden, int8.x) if is_second else (int8.x, int8.hidden)
+        convolve_int8(int8, convolution, source[: cells * len(int8.shift)], target, is_second)
 
 
 @kernel
-def run_int8_trunk(n: TrunkWeightArrays, r: Int8Trunk, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
+def run_int8_trunk(
+    trunk: TrunkWeightArrays, int8: Int8Trunk, observation: Words, shift: Floats, out: FloatRows, lane: int
+) -> None:
     """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
     cells = len(out)
     channels = len(shift)
     for cell in range(cells):
-        embed_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
-    for block in range(len(n.blocks)):
-        run_int8_block(n, r, block, cells)
+        embed_cell(trunk, observation, cell, shift, int8.x[cell * channels : (cell + 1) * channels])
+    for block in range(len(trunk.blocks)):
+        run_int8_block(trunk, int8, block, cells)
     for cell in range(cells):
-        copy_row(out[cell][lane * channels :], r.x[cell * channels : (cell + 1) * channels])
+        copy_row(out[cell][lane * channels :], int8.x[cell * channels : (cell + 1) * channels])

@@ -15,22 +15,22 @@ from ringrift_core.game.rules.jit import kernel
 from ringrift_core.nn.kernels.arrays import Floats
 from ringrift_core.nn.kernels.float_matmul import FLOAT, INT, LANES, LONG, OUTPUTS, VECTOR, Value
 
-SIDE = OUTPUTS  # of the squares that are transposed in registers; a power of two that divides LANES
+SIDE = OUTPUTS  # side of the squares that are transposed in registers; a power of two that divides LANES
 ROW = ir.VectorType(FLOAT, SIDE)
 ORDER = ir.VectorType(INT, SIDE)
-INTERLEAVED = [number for it in range(SIDE) for number in (it, SIDE + it)]  # the elements of two rows, in turn
+INTERLEAVED = [number for i in range(SIDE) for number in (i, SIDE + i)]  # the elements of two rows, in turn
 
 
 def make_elementwise_op(combine: Callable[[Value, Value, Value], Value]) -> Value:
-    """A function (out, x) for kernels that sets out[i] to combine(builder, out[i], x[i]) for all elements of x.
+    """Build a function (out, x) for kernels that sets out[i] = combine(builder, out[i], x[i]) for all of x.
 
-    Their number must be a multiple of LANES.
+    The length of x must be a multiple of LANES.
     """
 
     def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        out, x = (context.make_array(signature.args[at])(context, builder, arguments[at]) for at in (0, 1))
+        out, x = (context.make_array(signature.args[index])(context, builder, arguments[index]) for index in (0, 1))
         with cgutils.for_range_slice(builder, LONG(0), x.nitems, LONG(LANES), LONG) as (first, _):
-            target, source = (builder.bitcast(builder.gep(it.data, [first]), VECTOR.as_pointer()) for it in (out, x))
+            target, source = (builder.bitcast(builder.gep(row.data, [first]), VECTOR.as_pointer()) for row in (out, x))
             result = combine(builder, builder.load(target, align=4), builder.load(source, align=4))
             builder.store(result, target, align=4)
         return context.get_dummy_value()
@@ -52,12 +52,12 @@ def transpose_square(_typing: Value, out: Value, rows: Value, x: Value, columns:
     """Copy the first SIDE by SIDE numbers of x[row][column] to out[column][row]."""
 
     def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        def pointers(at: int) -> list[Value]:
-            data = context.make_array(signature.args[at])(context, builder, arguments[at]).data
-            starts = [builder.mul(arguments[at + 1], LONG(row)) for row in range(SIDE)]
-            return [builder.bitcast(builder.gep(data, [it]), ROW.as_pointer()) for it in starts]
+        def pointers(index: int) -> list[Value]:
+            data = context.make_array(signature.args[index])(context, builder, arguments[index]).data
+            starts = [builder.mul(arguments[index + 1], LONG(row)) for row in range(SIDE)]
+            return [builder.bitcast(builder.gep(data, [start]), ROW.as_pointer()) for start in starts]
 
-        square = [builder.load(it, align=4) for it in pointers(2)]
+        square = [builder.load(pointer, align=4) for pointer in pointers(2)]
         for _ in range(SIDE.bit_length() - 1):  # each round turns one bit of the row number into one of the column
             square = [
                 builder.shuffle_vector(square[row], square[SIDE // 2 + row], ORDER(half))

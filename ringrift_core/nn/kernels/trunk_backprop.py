@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from numba import types
 
-from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel
-from ringrift_core.nn.kernels import arrays as at
+from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel, register_named_tuple
+from ringrift_core.nn.kernels import arrays
 from ringrift_core.nn.kernels.arrays import (
     FLOAT_ROWS,
     FLOATS,
@@ -36,26 +36,40 @@ ARGUMENTS["kept"] = types.Array(types.float32, 4, "C")
 class GradScratch(NamedTuple):
     """Scratch memory for the gradient of a group."""
 
-    x: FloatRows  # [cell][channel][lane], as the next two
-    active: FloatRows
-    hidden: FloatRows
+    x: FloatRows  # [cell][channel][lane] gradient of the residual stream
+    active: FloatRows  # [cell][channel][lane] gradient of relu(x)
+    hidden: FloatRows  # [cell][channel][lane] gradient between the two convolutions of a block
     pooled: FloatRows  # [2][channel][lane] mean and largest value, not a gradient
-    of_pooled: FloatRows
-    shift: FloatRows  # [1][channel][lane]
-    ties: Floats  # [channel][lane]
-    nothing: Floats  # zeros, as many
-    turned: Floats  # [lane][channel] of one cell
-    inputs: FloatRows  # [cell][part][lane][OUTPUTS]
-    outputs: FloatRows  # [cell][part][lane][LANES]
+    of_pooled: FloatRows  # gradient of `pooled`
+    shift: FloatRows  # [1][channel][lane] gradient of what the first convolution adds to each cell
+    ties: Floats  # [channel][lane] scratch of `pool_backward`
+    nothing: Floats  # [channel][lane] zeros
+    turned: Floats  # [lane][channel] one cell, transposed
+    inputs: FloatRows  # [cell][part][lane][OUTPUTS] transposed inputs of a layer
+    outputs: FloatRows  # [cell][part][lane][LANES] transposed gradient of its outputs
 
 
-ARGUMENTS["slopes"] = types.NamedTuple((*(FLOAT_ROWS,) * 6, *(FLOATS,) * 3, *(FLOAT_ROWS,) * 2), GradScratch)
+register_named_tuple(
+    "slopes",
+    GradScratch,
+    x=FLOAT_ROWS,
+    active=FLOAT_ROWS,
+    hidden=FLOAT_ROWS,
+    pooled=FLOAT_ROWS,
+    of_pooled=FLOAT_ROWS,
+    shift=FLOAT_ROWS,
+    ties=FLOATS,
+    nothing=FLOATS,
+    turned=FLOATS,
+    inputs=FLOAT_ROWS,
+    outputs=FLOAT_ROWS,
+)
 
 
 @entry("trunk work bytes floats_rows kept floats_rows floats_rows")
 def trunk_forward(
-    n: TrunkWeightArrays,
-    w: Scratch,
+    trunk: TrunkWeightArrays,
+    scratch: Scratch,
     cells: Rows,
     shift: FloatRows,
     saved: Activations,
@@ -67,37 +81,37 @@ def trunk_forward(
         start = group * LANES
         steps = saved[group]
         count = min(LANES, len(cells) - start)
-        run_stem(n, w, cells, shift, start, count)
-        for block in range(len(n.blocks)):
-            relu(w.x, steps[2 * block])
-            run_residual_block(n, block, w, w.x, steps[2 * block], steps[2 * block + 1])
-        last = steps[2 * len(n.blocks)]
-        relu(w.x, last)
-        mean_max_pool(last, w.pooled)
-        unpack_lanes(last, w.turned, out, start, count)
-        unpack_lanes(w.pooled, w.turned, pooled, start, count)
+        run_stem(trunk, scratch, cells, shift, start, count)
+        for block in range(len(trunk.blocks)):
+            relu(scratch.x, steps[2 * block])
+            run_residual_block(trunk, block, scratch, scratch.x, steps[2 * block], steps[2 * block + 1])
+        last = steps[2 * len(trunk.blocks)]
+        relu(scratch.x, last)
+        mean_max_pool(last, scratch.pooled)
+        unpack_lanes(last, scratch.turned, out, start, count)
+        unpack_lanes(scratch.pooled, scratch.turned, pooled, start, count)
 
 
 @kernel
-def unpack_lanes(x: FloatRows, turned: Floats, out: FloatRows, start: int, count: int) -> None:
-    """Write [row][channel] of each position to a row of `out`."""
-    channels = len(turned) // LANES
+def unpack_lanes(x: FloatRows, buffer: Floats, out: FloatRows, start: int, count: int) -> None:
+    """Copy the first `count` lanes of x[row][channel][lane] to out[start + lane][row][channel]."""
+    channels = len(buffer) // LANES
     for row in range(len(x)):
-        transpose(turned, x[row], channels, LANES)
+        transpose(buffer, x[row], channels, LANES)
         for lane in range(count):
-            copy_row(out[start + lane][row * channels :], turned[lane * channels : (lane + 1) * channels])
+            copy_row(out[start + lane][row * channels :], buffer[lane * channels : (lane + 1) * channels])
 
 
 @kernel
-def pack_lanes(x: FloatRows, turned: Floats, out: FloatRows, start: int, count: int) -> None:
-    """Take [row][channel] of each position from a row of x, and zeros for lanes without one."""
-    channels = len(turned) // LANES
-    for i in range(count * channels, len(turned)):
-        turned[i] = 0.0
+def pack_lanes(x: FloatRows, buffer: Floats, out: FloatRows, start: int, count: int) -> None:
+    """Copy x[start + lane][row][channel] to out[row][channel][lane]. Lanes from `count` on get zeros."""
+    channels = len(buffer) // LANES
+    for i in range(count * channels, len(buffer)):
+        buffer[i] = 0.0
     for row in range(len(out)):
         for lane in range(count):
-            copy_row(turned[lane * channels :], x[start + lane][row * channels : (row + 1) * channels])
-        transpose(out[row], turned, LANES, channels)
+            copy_row(buffer[lane * channels :], x[start + lane][row * channels : (row + 1) * channels])
+        transpose(out[row], buffer, LANES, channels)
 
 
 @kernel
@@ -120,140 +134,167 @@ def relu_backward(gradient: FloatRows, active: FloatRows) -> None:
 
 @kernel
 def add_bias_gradient(gradient: FloatRows, bias: Floats) -> None:
-    """Add to bias[channel][lane] its gradient, that of what it is added to."""
+    """Add the gradient of a bias, which is the sum of the rows of `gradient`, to bias[channel][lane]."""
     for row in range(len(gradient)):
         add_row(bias, gradient[row])
 
 
 @kernel
 def pool_backward(active: FloatRows, pooled: FloatRows, gradient: FloatRows, ties: Floats, out: FloatRows) -> None:
-    """Add to `out` the gradient of active, given that of its mean and largest value; equal largest values share it."""
-    mean = gradient[0]
-    largest = gradient[1]
-    top = pooled[1]
+    """Backpropagate `gradient` through mean and max pooling of `active`, and add the result to `out`."""
+    mean_grad = gradient[0]
+    max_grad = gradient[1]
+    maximum = pooled[1]
+
+    # Count the cells that tie for the maximum, since they share its gradient.
     for i in range(len(ties)):
         ties[i] = 0.0
     for cell in range(len(active)):
         source = active[cell]
         for i in range(len(ties)):
-            ties[i] += ONE if source[i] == top[i] else ZERO
+            ties[i] += ONE if source[i] == maximum[i] else ZERO
+
+    # Turn both gradients into shares per cell, in place.
     for i in range(len(ties)):
-        ties[i] = largest[i] / ties[i]
-        mean[i] /= len(active)
+        ties[i] = max_grad[i] / ties[i]
+        mean_grad[i] /= len(active)
     for cell in range(len(active)):
         source = active[cell]
         target = out[cell]
         for i in range(len(ties)):
-            target[i] += mean[i] + (ties[i] if source[i] == top[i] else ZERO)
+            target[i] += mean_grad[i] + (ties[i] if source[i] == maximum[i] else ZERO)
 
 
 @kernel
-def add_outer_product(s: GradScratch, x: int, grad: int, inputs: int, out: Floats, start: int) -> None:
+def add_outer_product(grads: GradScratch, x: int, grad: int, inputs: int, out: Floats, start: int) -> None:
     """Add to out[start:][part of inputs][part of outputs] the gradient of a matrix, given transposed panels."""
-    parts = len(s.turned) // LANES**2
+    parts = len(grads.turned) // LANES**2
     for part in range(inputs // OUTPUTS):
-        for other in range(parts):
-            tile = start + (part * parts + other) * TILE
-            ours = grad + other * LANES * LANES
-            theirs = x + part * LANES * OUTPUTS
-            matmul_tile(out, tile, s.outputs, ours, s.inputs, theirs, LANES)
+        for output_part in range(parts):
+            tile = start + (part * parts + output_part) * TILE
+            grad_offset = grad + output_part * LANES * LANES
+            input_offset = x + part * LANES * OUTPUTS
+            matmul_tile(out, tile, grads.outputs, grad_offset, grads.inputs, input_offset, LANES)
 
 
 @kernel
 def add_conv_gradient(
-    t: TrunkWeightArrays, s: GradScratch, x: FloatRows, grad: FloatRows, out: Floats, start: int
+    transposed: TrunkWeightArrays, grads: GradScratch, x: FloatRows, grad: FloatRows, out: Floats, start: int
 ) -> None:
     """Add the gradient of the weights of a convolution of x, given that of its result."""
-    transpose_panels(x, OUTPUTS, s.inputs)
-    transpose_panels(grad, LANES, s.outputs)
-    channels = len(s.turned) // LANES
+    transpose_panels(x, OUTPUTS, grads.inputs)
+    transpose_panels(grad, LANES, grads.outputs)
+    channels = len(grads.turned) // LANES
     for cell in range(len(x)):
-        for pair in range(t.first[cell], t.first[cell + 1]):
-            offset = t.seen[pair][0]
-            tap = t.seen[pair][1]
-            add_outer_product(s, cell * channels * LANES, offset, channels, out, start + tap * channels**2)
+        for pair in range(transposed.first[cell], transposed.first[cell + 1]):
+            offset = transposed.seen[pair][0]
+            tap = transposed.seen[pair][1]
+            add_outer_product(grads, cell * channels * LANES, offset, channels, out, start + tap * channels**2)
 
 
 @kernel
 def block_backward(
-    t: TrunkWeightArrays,
-    s: GradScratch,
+    transposed: TrunkWeightArrays,
+    grads: GradScratch,
     block: int,
     active: FloatRows,
     hidden: FloatRows,
     out: Floats,
     biases: FloatRows,
 ) -> None:
-    """Turn the gradient of x after a block into that before it; add those of its weights to `out` and `biases`."""
-    matrices = t.blocks[block]
-    channels = len(s.turned) // LANES
-    shift = s.shift[0]
-    add_bias_gradient(s.x, biases[2 * block + 1])
-    add_conv_gradient(t, s, hidden, s.x, out, matrices[at.SECOND])
-    convolve(t, s.x, matrices[at.SECOND], s.nothing, s.hidden, False)
-    relu_backward(s.hidden, hidden)
+    """Backpropagate `grads.x` through a block, and add the gradients of its weights to `out` and `biases`."""
+    matrices = transposed.blocks[block]
+    channels = len(grads.turned) // LANES
+    shift = grads.shift[0]
+
+    # The second convolution, and the ReLU before it.
+    add_bias_gradient(grads.x, biases[2 * block + 1])
+    add_conv_gradient(transposed, grads, hidden, grads.x, out, matrices[arrays.SECOND])
+    convolve(transposed, grads.x, matrices[arrays.SECOND], grads.nothing, grads.hidden, False)
+    relu_backward(grads.hidden, hidden)
+
+    # The first convolution.
     for i in range(len(shift)):
         shift[i] = 0.0
-    add_bias_gradient(s.hidden, shift)
-    add_bias_gradient(s.shift, biases[2 * block])
-    add_conv_gradient(t, s, active, s.hidden, out, matrices[at.FIRST])
-    convolve(t, s.hidden, matrices[at.FIRST], s.nothing, s.active, False)
-    if matrices[at.POOL] != at.NONE:
-        mean_max_pool(active, s.pooled)
-        transpose_panels(s.pooled, OUTPUTS, s.inputs)
-        transpose_panels(s.shift, LANES, s.outputs)
-        add_outer_product(s, 0, 0, 2 * channels, out, matrices[at.POOL])
+    add_bias_gradient(grads.hidden, shift)
+    add_bias_gradient(grads.shift, biases[2 * block])
+    add_conv_gradient(transposed, grads, active, grads.hidden, out, matrices[arrays.FIRST])
+    convolve(transposed, grads.hidden, matrices[arrays.FIRST], grads.nothing, grads.active, False)
+
+    # The global pooling bias.
+    if matrices[arrays.POOL] != arrays.NONE:
+        mean_max_pool(active, grads.pooled)
+        transpose_panels(grads.pooled, OUTPUTS, grads.inputs)
+        transpose_panels(grads.shift, LANES, grads.outputs)
+        add_outer_product(grads, 0, 0, 2 * channels, out, matrices[arrays.POOL])
         for row in range(2):
-            grad = s.of_pooled[row]
+            grad = grads.of_pooled[row]
             for i in range(len(grad)):
                 grad[i] = 0.0
-            add_matmul(t, s.shift, 0, channels, matrices[at.POOL] + row * channels**2, grad)
-        pool_backward(active, s.pooled, s.of_pooled, s.ties, s.active)
-    relu_backward(s.active, active)
-    for cell in range(len(s.x)):
-        add_row(s.x[cell], s.active[cell])
+            add_matmul(transposed, grads.shift, 0, channels, matrices[arrays.POOL] + row * channels**2, grad)
+        pool_backward(active, grads.pooled, grads.of_pooled, grads.ties, grads.active)
+
+    # The first ReLU, and the skip connection.
+    relu_backward(grads.active, active)
+    for cell in range(len(grads.x)):
+        add_row(grads.x[cell], grads.active[cell])
 
 
 @kernel
 def stem_backward(
-    t: TrunkWeightArrays, s: GradScratch, cells: Rows, start: int, count: int, table: FloatRows, shift: FloatRows
+    transposed: TrunkWeightArrays,
+    grads: GradScratch,
+    cells: Rows,
+    start: int,
+    count: int,
+    table: FloatRows,
+    shift: FloatRows,
 ) -> None:
-    """The gradient of the first layer, from that of x."""
-    channels = len(s.turned) // LANES
-    for cell in range(len(s.x)):
-        transpose(s.turned, s.x[cell], channels, LANES)
+    """Backpropagate `grads.x` through the first layer, adding to the gradients `table` and `shift`."""
+    channels = len(grads.turned) // LANES
+    for cell in range(len(grads.x)):
+        transpose(grads.turned, grads.x[cell], channels, LANES)
         for lane in range(count):
-            seen = cells[start + lane]
-            row = s.turned[lane * channels : (lane + 1) * channels]
+            observation = cells[start + lane]
+            row = grads.turned[lane * channels : (lane + 1) * channels]
             add_row(shift[start + lane], row)
-            for field in range(len(t.fields)):
-                value = min(seen[field * len(s.x) + cell], t.fields[field][1])
-                if value >= t.fields[field][2]:
-                    add_row(table[t.fields[field][0] + value], row)
+            for field in range(len(transposed.fields)):
+                value = min(observation[field * len(grads.x) + cell], transposed.fields[field][1])
+                if value >= transposed.fields[field][2]:
+                    add_row(table[transposed.fields[field][0] + value], row)
 
 
 @entry("trunk slopes bytes kept floats_rows floats_rows floats_rows floats_rows floats floats_rows")
 def trunk_backward(
-    t: TrunkWeightArrays, s: GradScratch, cells: Rows, saved: Activations, out: FloatRows, pooled: FloatRows,
-    shift: FloatRows, table: FloatRows, matrices: Floats, biases: FloatRows,
-) -> None:  # fmt: skip
-    """Add to the last four the gradients of the weights, given those of trunk_forward's `out` and `pooled`.
+    transposed: TrunkWeightArrays,
+    grads: GradScratch,
+    cells: Rows,
+    saved: Activations,
+    out: FloatRows,
+    pooled: FloatRows,
+    shift: FloatRows,
+    table: FloatRows,
+    matrices: Floats,
+    biases: FloatRows,
+) -> None:
+    """Backpropagate the gradients `out` and `pooled` of `trunk_forward`'s results through the trunk.
 
-    `t` has the matrices with inputs and outputs exchanged, and for each cell the cells that read it. Gradients of
-    matrices are [tap][part of inputs][part of outputs][OUTPUTS][LANES], those of biases [channel][lane].
+    The gradients of the weights are added to `shift`, `table`, `matrices` and `biases`. Those of matrices are
+    [tap][part of inputs][part of outputs][OUTPUTS][LANES], and those of biases [channel][lane]. `transposed` has the
+    matrices with inputs and outputs exchanged, and lists for each cell the cells that read it.
     """
-    steps = 2 * len(t.blocks)
+    steps = 2 * len(transposed.blocks)
     for group in range(len(saved)):
         start = group * LANES
         count = min(LANES, len(cells) - start)
-        pack_lanes(out, s.turned, s.x, start, count)
-        pack_lanes(pooled, s.turned, s.of_pooled, start, count)
-        mean_max_pool(saved[group][steps], s.pooled)
-        pool_backward(saved[group][steps], s.pooled, s.of_pooled, s.ties, s.x)
-        relu_backward(s.x, saved[group][steps])
-        for behind in range(1, len(t.blocks) + 1):
-            block = len(t.blocks) - behind
+        pack_lanes(out, grads.turned, grads.x, start, count)
+        pack_lanes(pooled, grads.turned, grads.of_pooled, start, count)
+        mean_max_pool(saved[group][steps], grads.pooled)
+        pool_backward(saved[group][steps], grads.pooled, grads.of_pooled, grads.ties, grads.x)
+        relu_backward(grads.x, saved[group][steps])
+        for from_end in range(1, len(transposed.blocks) + 1):
+            block = len(transposed.blocks) - from_end
             active = saved[group][2 * block]
             hidden = saved[group][2 * block + 1]
-            block_backward(t, s, block, active, hidden, matrices, biases)
-        stem_backward(t, s, cells, start, count, table, shift)
+            block_backward(transposed, grads, block, active, hidden, matrices, biases)
+        stem_backward(transposed, grads, cells, start, count, table, shift)

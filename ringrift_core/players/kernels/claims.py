@@ -1,7 +1,8 @@
-"""Fast region tests: whether anything is cut off, whether a move may have cut, and what each seat could claim.
+"""Fast region tests for the heuristic: whether a region is cut off, and what each seat could claim.
 
-The regions' rule floods the cells once per border colour. Here that is done once for a position, and again only for
-those moves that leave a barrier between two sides which do not touch each other around it.
+Finding regions takes one flood fill per border colour. The heuristic does that once per position, and repeats it only
+after moves that put a barrier on a choke point. The "queue" is the start of `scratch`, where a flood fill leaves the
+cells of a component.
 """
 
 from ringrift_core.game.rules import array_layout as at
@@ -9,188 +10,203 @@ from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stack_operations import height
 from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, flood_fill, mark_passable_cells, queue_region_cells
 
+BITS_PER_SEAT = 10  # the stack counts of all seats are packed into one integer
+SEAT_MASK = (1 << BITS_PER_SEAT) - 1
+EVEN_DIRECTIONS = 0b01010101  # the orthogonal directions of a square board
+
 
 @kernel
-def is_board_connected(g: Table, s: Words, w: Words) -> bool:
+def is_board_connected(geometry: Table, state: Words, scratch: Words) -> bool:
     """True when no border colour, nor territory alone, cuts the open cells into several components (R140)."""
-    labels = g[at.CELLS] + 1
-    for colour in range(s[at.SEATS] + 1):
-        if colour > 0 and s[at.MARKERS + colour] == 0:
+    labels = geometry[at.CELLS] + 1
+    for colour in range(state[at.SEATS] + 1):
+        if colour > 0 and state[at.MARKERS + colour] == 0:
             continue
-        passable = mark_passable_cells(g, s, w, labels, colour if colour > 0 else at.NONE)
+        passable = mark_passable_cells(geometry, state, scratch, labels, colour if colour > 0 else at.NONE)
         cell = 0
-        while cell < g[at.CELLS] and w[labels + cell] != UNSEEN:
+        while cell < geometry[at.CELLS] and scratch[labels + cell] != UNSEEN:
             cell += 1
-        if cell < g[at.CELLS] and flood_fill(g, w, labels, cell, 1) != passable:
+        if cell < geometry[at.CELLS] and flood_fill(geometry, scratch, labels, cell, 1) != passable:
             return False
     return True
 
 
 @kernel
-def write_best_claim_values(g: Table, s: Words, w: Words, claims: Words) -> None:
+def write_best_claim_values(geometry: Table, state: Words, scratch: Words, claims: Words) -> None:
     """Write what the best region that each seat could claim now is worth, in cells and rings (R140-R145)."""
     for seat in range(4):
         claims[seat] = 0
-    present = count_ring_owners(s)
-    labels = g[at.CELLS] + 1
-    for colour in range(s[at.SEATS] + 1):
-        if colour > 0 and s[at.MARKERS + colour] == 0:
+    ring_owners = count_ring_owners(state)
+    labels = geometry[at.CELLS] + 1
+    for colour in range(state[at.SEATS] + 1):
+        if colour > 0 and state[at.MARKERS + colour] == 0:
             continue
-        passable = mark_passable_cells(g, s, w, labels, colour if colour > 0 else at.NONE)
-        for cell in range(g[at.CELLS]):
-            if w[labels + cell] != UNSEEN:
+        passable = mark_passable_cells(geometry, state, scratch, labels, colour if colour > 0 else at.NONE)
+        for cell in range(geometry[at.CELLS]):
+            if scratch[labels + cell] != UNSEEN:
                 continue
-            size = flood_fill(g, w, labels, cell, 1)
+            size = flood_fill(geometry, scratch, labels, cell, 1)
             if size == passable:
                 break
-            update_best_claims(g, s, w, size, present, colour == 0, claims)
+            update_best_claims(geometry, state, scratch, size, ring_owners, colour == 0, claims)
 
 
 @kernel
-def count_ring_owners(s: Words) -> int:
+def count_ring_owners(state: Words) -> int:
     """Players who own a ring on the board."""
-    present = 0
-    for seat in range(1, s[at.SEATS] + 1):
-        if s[at.RINGS + seat] > 0:
-            present += 1
-    return present
+    ring_owners = 0
+    for seat in range(1, state[at.SEATS] + 1):
+        if state[at.RINGS + seat] > 0:
+            ring_owners += 1
+    return ring_owners
 
 
 @kernel
-def update_best_claims(g: Table, s: Words, w: Words, size: int, present: int, borderless: bool, claims: Words) -> None:
-    """Raise the claims of the seats that may claim the component in the queue: colour test, and a stack outside."""
-    stacks, here, rings = count_stacks_in_region(g, s, w, size)
-    if here >= present or (borderless and here != 1):
+def update_best_claims(
+    geometry: Table, state: Words, scratch: Words, size: int, ring_owners: int, borderless: bool, claims: Words
+) -> None:
+    """Raise `claims` to the queued region's value for each seat that may claim it (R142) and can pay (R145)."""
+    packed_stacks, controllers, rings = count_stacks_in_region(geometry, state, scratch, size)
+    if controllers >= ring_owners or (borderless and controllers != 1):
         return
-    for seat in range(1, s[at.SEATS] + 1):
-        if s[at.STACKS + seat] > (stacks >> 10 * seat) & 1023:
+    for seat in range(1, state[at.SEATS] + 1):
+        if state[at.STACKS + seat] > (packed_stacks >> BITS_PER_SEAT * seat) & SEAT_MASK:
             claims[seat - 1] = max(claims[seat - 1], size + rings)
 
 
 @kernel
-def count_stacks_in_region(g: Table, s: Words, w: Words, size: int) -> tuple[int, int, int]:
-    """Of the component in the queue: stacks, ten bits for the number of each seat; their controllers; their rings."""
-    stacks = 0
+def count_stacks_in_region(geometry: Table, state: Words, scratch: Words, size: int) -> tuple[int, int, int]:
+    """Return the queued region's stack counts (packed by seat), number of controlling players, and number of rings."""
+    packed_stacks = 0
     rings = 0
     for i in range(size):
-        code = s[at.CODE + w[i]]
+        code = state[at.CODE + scratch[i]]
         if at.STACK < code <= at.STACK_LAST:
-            stacks += 1 << 10 * (code - at.STACK)
-            rings += height(g, s, w[i])
-    here = 0
-    for seat in range(1, s[at.SEATS] + 1):
-        if (stacks >> 10 * seat) & 1023 > 0:
-            here += 1
-    return stacks, here, rings
+            packed_stacks += 1 << BITS_PER_SEAT * (code - at.STACK)
+            rings += height(geometry, state, scratch[i])
+    controllers = 0
+    for seat in range(1, state[at.SEATS] + 1):
+        if (packed_stacks >> BITS_PER_SEAT * seat) & SEAT_MASK > 0:
+            controllers += 1
+    return packed_stacks, controllers, rings
 
 
 @kernel
-def claim_value_after_move(g: Table, s: Words, w: Words, cell: int) -> int:
-    """The best region, in cells and rings, that the mover may claim once its stack on `cell` left a marker there.
+def claim_value_after_move(geometry: Table, state: Words, scratch: Words, cell: int) -> int:
+    """Return the cells plus rings of the best region that the mover cuts off by leaving a marker on `cell`.
 
-    The stack is taken to stay outside of it.
+    The stack that moves away is assumed to land outside the region.
     """
-    seat = s[at.PLAYER]
-    if count_open_neighbour_groups(g, open_direction_mask(g, s, cell, seat)) < 2:
+    seat = state[at.PLAYER]
+    if count_open_neighbour_groups(geometry, open_direction_mask(geometry, state, cell, seat)) < 2:
         return 0
-    present = count_ring_owners(s)
-    labels = g[at.CELLS] + 1
-    rest = mark_passable_cells(g, s, w, labels, seat) - 1
-    w[labels + cell] = BLOCKED
+
+    ring_owners = count_ring_owners(state)
+    labels = geometry[at.CELLS] + 1
+    passable = mark_passable_cells(geometry, state, scratch, labels, seat) - 1
+    scratch[labels + cell] = BLOCKED
     best = 0
-    for side in range(g[at.SIDES]):
-        start = g[g[at.SIDE] + cell * g[at.SIDES] + side]
-        if w[labels + start] != UNSEEN:
+    for side in range(geometry[at.SIDES]):
+        start = geometry[geometry[at.SIDE] + cell * geometry[at.SIDES] + side]
+        if scratch[labels + start] != UNSEEN:
             continue
-        size = flood_fill(g, w, labels, start, 1)
-        if size == rest:
+        size = flood_fill(geometry, scratch, labels, start, 1)
+        if size == passable:
             return 0
-        _, here, rings = count_stacks_in_region(g, s, w, size)
-        if here < present:
+        _, controllers, rings = count_stacks_in_region(geometry, state, scratch, size)
+        if controllers < ring_owners:
             best = max(best, size + rings)
     return best
 
 
 @kernel
-def largest_region(g: Table, s: Words, w: Words, out: Words, count: int) -> int:
+def largest_region(geometry: Table, state: Words, scratch: Words, out: Words, count: int) -> int:
     """The listed REGION id with the most cells, the first of equal ones."""
-    chosen = out[0]
-    most = 0
+    best_action = out[0]
+    best_size = 0
     for i in range(count):
-        if out[i] >= g[at.SPECIAL_ID]:
+        if out[i] >= geometry[at.SPECIAL_ID]:
             break
-        rest = out[i] - g[at.REGION_ID]
-        size = queue_region_cells(g, s, w, g[at.CELLS] + 1, rest // at.REGION_COLOURS, rest % at.REGION_COLOURS)
-        if size > most:
-            most = size
-            chosen = out[i]
-    return chosen
+        index = out[i] - geometry[at.REGION_ID]
+        size = queue_region_cells(
+            geometry, state, scratch, geometry[at.CELLS] + 1, index // at.REGION_COLOURS, index % at.REGION_COLOURS
+        )
+        if size > best_size:
+            best_size = size
+            best_action = out[i]
+    return best_action
 
 
 @kernel
-def may_cut_region(g: Table, s: Words, action: int) -> bool:
+def may_cut_region(geometry: Table, state: Words, action: int) -> bool:
     """True when a decision just played may have cut a region off a board that was whole."""
-    if action < g[at.RAY_ID] or action >= g[at.ELIM_ID]:
-        return action >= g[at.REGION_ID] and action < g[at.SPECIAL_ID]
-    if action >= g[at.LINE_ALL_ID]:
+    if action < geometry[at.RAY_ID] or action >= geometry[at.ELIM_ID]:
+        return action >= geometry[at.REGION_ID] and action < geometry[at.SPECIAL_ID]
+    if action >= geometry[at.LINE_ALL_ID]:
         return True
-    ray = action - g[at.RAY_ID]
-    source = g[g[at.RAY_FROM] + ray]
-    if is_choke_point(g, s, source):
+
+    # A move creates barriers only on its source and on the cells that it passes.
+    ray = action - geometry[at.RAY_ID]
+    source = geometry[geometry[at.RAY_FROM] + ray]
+    if is_choke_point(geometry, state, source):
         return True
-    for pos in range(g[g[at.RAY_START] + source * g[at.DIRS] + g[g[at.RAY_DIR] + ray]], ray):
-        if is_choke_point(g, s, g[g[at.RAY_TO] + pos]):
+    start = geometry[geometry[at.RAY_START] + source * geometry[at.DIRS] + geometry[geometry[at.RAY_DIR] + ray]]
+    for pos in range(start, ray):
+        if is_choke_point(geometry, state, geometry[geometry[at.RAY_TO] + pos]):
             return True
     return False
 
 
 @kernel
-def is_choke_point(g: Table, s: Words, cell: int) -> bool:
+def is_choke_point(geometry: Table, state: Words, cell: int) -> bool:
     """True when the marker or territory on `cell` lies between open cells that do not touch each other around it."""
-    code = s[at.CODE + cell]
-    if code > at.COLLAPSED:
-        for marker in range(s[at.SEATS] + 1):
-            if count_open_neighbour_groups(g, open_direction_mask(g, s, cell, marker if marker > 0 else at.NONE)) > 1:
+    code = state[at.CODE + cell]
+    if code > at.COLLAPSED:  # territory is a barrier for every border colour
+        for marker in range(state[at.SEATS] + 1):
+            mask = open_direction_mask(geometry, state, cell, marker if marker > 0 else at.NONE)
+            if count_open_neighbour_groups(geometry, mask) > 1:
                 return True
         return False
-    return (
-        at.EMPTY < code <= at.MARKER_LAST and count_open_neighbour_groups(g, open_direction_mask(g, s, cell, code)) > 1
-    )
+    is_marker = at.EMPTY < code <= at.MARKER_LAST
+    return is_marker and count_open_neighbour_groups(geometry, open_direction_mask(geometry, state, cell, code)) > 1
 
 
 @kernel
-def open_direction_mask(g: Table, s: Words, cell: int, marker: int) -> int:
+def open_direction_mask(geometry: Table, state: Words, cell: int, marker: int) -> int:
     """The ray directions, as bits, whose next cell is open for one border colour."""
-    dirs = g[at.DIRS]
-    slot = g[at.RAY_START] + cell * dirs
+    dirs = geometry[at.DIRS]
+    slot = geometry[at.RAY_START] + cell * dirs
     mask = 0
     for direction in range(dirs):
-        start = g[slot + direction]
-        if start < g[slot + direction + 1]:
-            code = s[at.CODE + g[g[at.RAY_TO] + start]]
+        start = geometry[slot + direction]
+        if start < geometry[slot + direction + 1]:
+            code = state[at.CODE + geometry[geometry[at.RAY_TO] + start]]
             if code != marker and code <= at.STACK_LAST:
                 mask |= 1 << direction
     return mask
 
 
 @kernel
-def count_open_neighbour_groups(g: Table, mask: int) -> int:
-    """Groups of open territory neighbours around a cell, from its `open_direction_mask`.
+def count_open_neighbour_groups(geometry: Table, mask: int) -> int:
+    """Count the separate groups of open neighbours around a cell, given its `open_direction_mask`.
 
     Ray directions go around the cell; on square boards every second one is a diagonal, which joins its two neighbours
     but opens nothing by itself.
     """
-    dirs = g[at.DIRS]
+    dirs = geometry[at.DIRS]
     full = (1 << dirs) - 1
     if mask == full:
         return 0
-    following = (mask >> 1) | ((mask & 1) << (dirs - 1))
-    ends = mask & ~following
-    if dirs != g[at.SIDES]:
-        beyond = (following >> 1) | ((following & 1) << (dirs - 1))
-        ends = mask & ~(following & beyond) & 85  # the even directions
+
+    # A group ends at an open direction whose successor is closed. Rotating the mask gives the successors.
+    next_open = (mask >> 1) | ((mask & 1) << (dirs - 1))
+    group_ends = mask & ~next_open
+    if dirs != geometry[at.SIDES]:
+        second_open = (next_open >> 1) | ((next_open & 1) << (dirs - 1))
+        group_ends = mask & ~(next_open & second_open) & EVEN_DIRECTIONS
+
     groups = 0
-    while ends != 0:
-        ends &= ends - 1
+    while group_ends != 0:
+        group_ends &= group_ends - 1
         groups += 1
     return groups

@@ -10,14 +10,14 @@ from ringrift_core.game.rules.marker_lines import next_cell_on_axis
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.stack_operations import cap_height, height
 from ringrift_core.game.rules.victory import rings_to_win, territory_to_win
-from ringrift_core.players.kernels import pockets as threats
+from ringrift_core.players.kernels import pockets
 from ringrift_core.players.kernels.claims import claim_value_after_move, open_direction_mask
 
 # ---- indices into `weights` ----
 ELIMINATED = 0  # rings credited to the seat
-ELIMINATED_NEAR = 1  # their square over the number that wins
+ELIMINATED_NEAR = 1  # eliminated rings squared, divided by the number that wins
 TERRITORY = 2
-TERRITORY_NEAR = 3  # the same for territory
+TERRITORY_NEAR = 3  # territory squared, divided by the territory that wins
 MARKER = 4
 PAIR = 5  # two own markers side by side on a line axis
 TRIPLE = 6  # three in a row
@@ -47,132 +47,153 @@ WON = 1_000_000  # score of the winner; no sum of features comes near it
 
 
 @kernel
-def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Words) -> None:
-    """Write the score of every seat into `seats` [4]; `claims` [4] is what each could claim, `w` scratch."""
-    n = s[at.SEATS]
+def score_seats(
+    geometry: Table, state: Words, scratch: Words, weights: Words, claims: Words, seat_scores: Words
+) -> None:
+    """Write the score of every seat to `seat_scores` [4]. `claims` [4] is the value of each seat's best region."""
+    seat_count = state[at.SEATS]
     for seat in range(1, 5):
-        seats[seat - 1] = 0
-    if s[at.REASON] != 0:
-        seats[s[at.WINNER] - 1] = WON
+        seat_scores[seat - 1] = 0
+    if state[at.REASON] != 0:
+        seat_scores[state[at.WINNER] - 1] = WON
         return
-    acting = next_seat_to_act(s)
-    for seat in range(1, n + 1):
-        claim = weights[CLAIM_NEXT] if seat == acting else weights[CLAIM_LATER]
-        seats[seat - 1] = score_seat_counters(g, s, weights, seat) + claim * claims[seat - 1]
-    only = s[at.ACTIVE] if s[at.ACTIVE] != at.NONE else s[at.MUST_MOVE]
-    short = False  # somebody has rings but no stack: every region passes the colour test (R142)
-    for seat in range(1, n + 1):
-        if s[at.STACKS + seat] == 0 and s[at.RINGS + seat] > 0:
-            short = True
-    able = 0  # bit of each seat with a stack that can act
-    for cell in range(g[at.CELLS]):
-        code = s[at.CODE + cell]
+
+    # Score the counters and the regions.
+    acting_seat = next_seat_to_act(state)
+    for seat in range(1, seat_count + 1):
+        claim_weight = weights[CLAIM_NEXT] if seat == acting_seat else weights[CLAIM_LATER]
+        seat_scores[seat - 1] = score_seat_counters(geometry, state, weights, seat) + claim_weight * claims[seat - 1]
+
+    forced_cell = state[at.ACTIVE] if state[at.ACTIVE] != at.NONE else state[at.MUST_MOVE]
+    has_stackless_seat = False  # if a seat has rings but no stack, every region passes the colour test (R142)
+    for seat in range(1, seat_count + 1):
+        if state[at.STACKS + seat] == 0 and state[at.RINGS + seat] > 0:
+            has_stackless_seat = True
+
+    # Score each marker and stack.
+    mobile_seats_mask = 0  # bit of each seat with a stack that can act
+    for cell in range(geometry[at.CELLS]):
+        code = state[at.CODE + cell]
         if code == at.EMPTY or code > at.STACK_LAST:
             continue
         if code <= at.MARKER_LAST:
-            seats[code - 1] += score_marker_runs(g, s, weights, cell)
+            seat_scores[code - 1] += score_marker_runs(geometry, state, weights, cell)
             continue
         seat = code - at.STACK
-        soon = seat == acting and (only == at.NONE or only == cell)
-        value, acts = score_stack(g, s, weights, seats, cell, weights[HIT_NEXT if soon else HIT_LATER])
-        value += score_enclosure(
-            g, s, w, weights, cell, soon, s[at.STACKS + seat] == 1 or (short and height(g, s, cell) == 1)
-        )
-        seats[seat - 1] += value
-        if acts > 0:
-            able |= 1 << seat
+        acts_next = seat == acting_seat and (forced_cell == at.NONE or forced_cell == cell)
+        capture_weight = weights[HIT_NEXT if acts_next else HIT_LATER]
+        value, action_count = score_stack(geometry, state, weights, seat_scores, cell, capture_weight)
+        looks_ahead = state[at.STACKS + seat] == 1 or (has_stackless_seat and height(geometry, state, cell) == 1)
+        value += score_enclosure(geometry, state, scratch, weights, cell, acts_next, looks_ahead)
+        seat_scores[seat - 1] += value
+        if action_count > 0:
+            mobile_seats_mask |= 1 << seat
         else:
-            seats[seat - 1] += weights[STUCK]
-    if weights[CUT_NEXT] != 0 and s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
-        seats[acting - 1] += weights[CUT_NEXT] * claim_value_after_move(g, s, w, s[at.MUST_MOVE])
-    for seat in range(1, n + 1):
-        if s[at.HAND + seat] == 0 and (able >> seat) & 1 == 0:
-            seats[seat - 1] += weights[FROZEN]
+            seat_scores[seat - 1] += weights[STUCK]
+
+    # Score the region that a stack just placed will cut off, and the seats that cannot act.
+    if weights[CUT_NEXT] != 0 and state[at.PHASE] == at.MOVEMENT and state[at.MUST_MOVE] != at.NONE:
+        claim_value = claim_value_after_move(geometry, state, scratch, state[at.MUST_MOVE])
+        seat_scores[acting_seat - 1] += weights[CUT_NEXT] * claim_value
+    for seat in range(1, seat_count + 1):
+        if state[at.HAND + seat] == 0 and (mobile_seats_mask >> seat) & 1 == 0:
+            seat_scores[seat - 1] += weights[FROZEN]
 
 
 @kernel
-def next_seat_to_act(s: Words) -> int:
+def next_seat_to_act(state: Words) -> int:
     """The seat whose stacks may move next: the mover's until its movement is over."""
-    if s[at.PHASE] <= at.CHAIN:
-        return s[at.PLAYER]
-    return s[at.PLAYER] % s[at.SEATS] + 1
+    if state[at.PHASE] <= at.CHAIN:
+        return state[at.PLAYER]
+    return state[at.PLAYER] % state[at.SEATS] + 1
 
 
 @kernel
-def score_seat_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
+def score_seat_counters(geometry: Table, state: Words, weights: Words, seat: int) -> int:
     """The part of a seat's score that depends only on its counters."""
-    eliminated = s[at.ELIMINATED + seat]
-    territory = s[at.TERRITORY + seat]
-    value = weights[ELIMINATED] * eliminated + weights[ELIMINATED_NEAR] * eliminated * eliminated // rings_to_win(g, s)
+    eliminated = state[at.ELIMINATED + seat]
+    territory = state[at.TERRITORY + seat]
+    value = weights[ELIMINATED] * eliminated
+    value += weights[ELIMINATED_NEAR] * eliminated * eliminated // rings_to_win(geometry, state)
     value += weights[TERRITORY] * territory
-    value += weights[TERRITORY_NEAR] * territory * territory // territory_to_win(g, s)
-    value += weights[MARKER] * s[at.MARKERS + seat]
-    value += weights[STACK] * s[at.STACKS + seat]
-    value += weights[HAND] * s[at.HAND + seat]
-    value += weights[BURIED] * s[at.RINGS + seat]
-    if s[at.LPS_EXCLUSIVE] == seat:
-        value += weights[LAST_ROUND] * s[at.LPS_COUNT]
-    if s[at.STACKS + seat] == 0:
+    value += weights[TERRITORY_NEAR] * territory * territory // territory_to_win(geometry, state)
+    value += weights[MARKER] * state[at.MARKERS + seat]
+    value += weights[STACK] * state[at.STACKS + seat]
+    value += weights[HAND] * state[at.HAND + seat]
+    value += weights[BURIED] * state[at.RINGS + seat]
+    if state[at.LPS_EXCLUSIVE] == seat:
+        value += weights[LAST_ROUND] * state[at.LPS_COUNT]
+    if state[at.STACKS + seat] == 0:
         value += weights[BARE]
     return value
 
 
 @kernel
-def score_marker_runs(g: Table, s: Words, weights: Words, cell: int) -> int:
+def score_marker_runs(geometry: Table, state: Words, weights: Words, cell: int) -> int:
     """The score for the runs of two and three markers that begin on `cell`."""
-    code = s[at.CODE + cell]
+    code = state[at.CODE + cell]
     value = 0
-    for axis in range(g[at.AXES]):
-        second = next_cell_on_axis(g, cell, axis)
-        if s[at.CODE + second] == code:
+    for axis in range(geometry[at.AXES]):
+        second = next_cell_on_axis(geometry, cell, axis)
+        if state[at.CODE + second] == code:
             value += weights[PAIR]
-            if s[at.CODE + next_cell_on_axis(g, second, axis)] == code:
+            if state[at.CODE + next_cell_on_axis(geometry, second, axis)] == code:
                 value += weights[TRIPLE]
     return value
 
 
 @kernel
-def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit: int) -> tuple[int, int]:
-    """What a stack is worth to its controller, and its number of actions; subtracts its threats from the victims."""
-    tall = height(g, s, cell)
-    capped = cap_height(g, s, cell)
-    value = (weights[CAP] - weights[BURIED]) * capped + weights[HEIGHT] * tall
-    code = s[at.CODE + cell]
-    slot = g[at.RAY_START] + cell * g[at.DIRS]
-    acts = 0
-    for direction in range(g[at.DIRS]):
-        start = g[slot + direction]
-        end = g[slot + direction + 1]
-        block = first_obstacle(g, s, start, end)
-        if block - start >= tall:  # R091
+def score_stack(
+    geometry: Table, state: Words, weights: Words, seat_scores: Words, cell: int, capture_weight: int
+) -> tuple[int, int]:
+    """Return a stack's value to its controller, and its number of open rays and captures.
+
+    Each capture of an opponent's stack also lowers that opponent's entry in `seat_scores`.
+    """
+    stack_height = height(geometry, state, cell)
+    cap = cap_height(geometry, state, cell)
+    # `score_seat_counters` has counted all rings as buried, including those in caps.
+    value = (weights[CAP] - weights[BURIED]) * cap + weights[HEIGHT] * stack_height
+    code = state[at.CODE + cell]
+    slot = geometry[at.RAY_START] + cell * geometry[at.DIRS]
+    action_count = 0
+    for direction in range(geometry[at.DIRS]):
+        start = geometry[slot + direction]
+        end = geometry[slot + direction + 1]
+        obstacle = first_obstacle(geometry, state, start, end)
+        if obstacle - start >= stack_height:  # R091
             value += weights[OPEN_RAY]
-            acts += 1
-        if block + 1 >= end or end - start < tall:
+            action_count += 1
+
+        # Check whether the stack can capture the obstacle.
+        if obstacle + 1 >= end or end - start < stack_height:
             continue
-        target = g[g[at.RAY_TO] + block]
-        other = s[at.CODE + target]
-        if other > at.STACK_LAST or cap_height(g, s, target) > capped:
+        target = geometry[geometry[at.RAY_TO] + obstacle]
+        target_code = state[at.CODE + target]
+        if target_code > at.STACK_LAST or cap_height(geometry, state, target) > cap:
             continue
-        reach = max(block + 1, start + tall - 1)  # first landing of a capture (R101)
-        if first_obstacle(g, s, block + 1, reach + 1) <= reach:
+        first_landing = max(obstacle + 1, start + stack_height - 1)  # first landing of a capture (R101)
+        if first_obstacle(geometry, state, obstacle + 1, first_landing + 1) <= first_landing:
             continue
-        acts += 1
-        if other != code:
-            value += hit
-            seats[other - at.STACK - 1] -= hit
-    return value, acts
+        action_count += 1
+        if target_code != code:
+            value += capture_weight
+            seat_scores[target_code - at.STACK - 1] -= capture_weight
+    return value, action_count
 
 
 @kernel
-def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soon: bool, near: bool) -> int:
-    """The score for how enclosed a stack is, and for pocket threats; `near`: also those two moves away."""
-    seat = s[at.CODE + cell] - at.STACK
-    tall = height(g, s, cell)
-    mask = open_direction_mask(g, s, cell, seat)
-    closed = threats.count_closed_sides(g, mask)
-    value = weights[WALLS] * closed * closed
-    if threats.has_pocket_threat(g, s, w, cell, seat, tall, at.NONE, mask):
-        value += weights[SNARE_NEXT if soon else SNARE_LATER]
-    elif near and threats.can_create_pocket_threat(g, s, w, cell, seat, tall):
-        value += weights[NEAR_NEXT if soon else NEAR_LATER]
+def score_enclosure(
+    geometry: Table, state: Words, scratch: Words, weights: Words, cell: int, acts_next: bool, looks_ahead: bool
+) -> int:
+    """Score how enclosed a stack is, and its pocket threat. With `looks_ahead`, a threat after one move counts too."""
+    seat = state[at.CODE + cell] - at.STACK
+    stack_height = height(geometry, state, cell)
+    mask = open_direction_mask(geometry, state, cell, seat)
+    closed_sides = pockets.count_closed_sides(geometry, mask)
+    value = weights[WALLS] * closed_sides * closed_sides
+    if pockets.has_pocket_threat(geometry, state, scratch, cell, seat, stack_height, at.NONE, mask):
+        value += weights[SNARE_NEXT if acts_next else SNARE_LATER]
+    elif looks_ahead and pockets.can_create_pocket_threat(geometry, state, scratch, cell, seat, stack_height):
+        value += weights[NEAR_NEXT if acts_next else NEAR_LATER]
     return value

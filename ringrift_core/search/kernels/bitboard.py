@@ -1,6 +1,6 @@
 """Sets of cells as the bits of an int64, for boards of up to 64 cells.
 
-`tables` is a flat array that turn_solver.py fills: the geometry, then two memos of pure functions. Cell 63 is
+`tables` is a flat array that win_finder.py fills: the geometry, then two memos of pure functions. Cell 63 is
 the sign bit, so bits come from `bit` and sets are never subtracted: the same source then also runs on Python integers.
 """
 
@@ -14,7 +14,7 @@ from numba.extending import intrinsic
 from ringrift_core.game.rules.jit import COMPILED, Words, kernel
 
 CELLS = 64
-DIRECTIONS = 4  # pairs of opposite ones, at most
+DIRECTIONS = 4  # a board has at most this many pairs of opposite directions
 HEIGHTS = 16
 MEMO_BITS = 11
 HASH_FACTOR = 0x2545F4914F6CDD1D
@@ -38,7 +38,10 @@ FALSE = ir.IntType(1)(0)
 
 
 def define_intrinsic(interpreted: Callable[[int], int], emit: Callable[[Any, Any], Any]) -> Callable[[int], int]:
-    """A function of an int64 for kernels: the LLVM code that `emit(builder, x)` writes, or else `interpreted`."""
+    """Define a function of an int64 for kernels.
+
+    Compiled kernels use the LLVM code that `emit(builder, x)` writes. Uncompiled ones call `interpreted`.
+    """
 
     def define(_typing: object, _x: object) -> tuple[object, object]:
         return types.int64(types.int64), lambda _context, builder, _signature, values: emit(builder, values[0])
@@ -61,7 +64,7 @@ highest_bit = define_intrinsic(
 def clip_ascending_ray(ray: int, blocked: int) -> int:
     """The part of a ray towards higher cells before its first blocked cell."""
     hits = ray & blocked
-    return ray & ~(hits | -hits)
+    return ray & ~(hits | -hits)  # x | -x has all bits from the lowest set bit upwards
 
 
 @kernel
@@ -76,9 +79,8 @@ def reachable_cells(tables: Words, cell: int, blocked: int) -> int:
     """The cells on the rays of a cell before the first blocked ones."""
     cells = 0
     for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
-        cells |= clip_ascending_ray(tables[RAY_UP + ray], blocked) | clip_descending_ray(
-            tables[RAY_DOWN + ray], blocked
-        )
+        cells |= clip_ascending_ray(tables[RAY_UP + ray], blocked)
+        cells |= clip_descending_ray(tables[RAY_DOWN + ray], blocked)
     return cells
 
 
@@ -93,7 +95,7 @@ def neighbours(tables: Words, step: int, cells: int) -> int:
 
 @kernel
 def flood_fill(tables: Words, step: int, seed: int, within: int) -> int:
-    """The cells of `within` that steps connect with its subset `seed`."""
+    """Grow the set `seed` by repeated steps inside the set `within`, and return all cells reached."""
     previous = 0
     while seed != previous:
         previous = seed
@@ -104,6 +106,7 @@ def flood_fill(tables: Words, step: int, seed: int, within: int) -> int:
 @kernel
 def memo_offset(memo: int, cells: int) -> int:
     """The offset of a set's entry in a memo. An unused entry holds the result for the empty set, 0."""
+    # Multiplicative hashing: the top bits of the product select the entry.
     return memo + 2 * (((cells * HASH_FACTOR) >> (CELLS - MEMO_BITS)) & ((1 << MEMO_BITS) - 1))
 
 

@@ -7,9 +7,7 @@ state hash leaves the clocks out, so transpositions, other games' openings and t
 from collections.abc import MutableSequence, Sequence
 from typing import NamedTuple
 
-from numba import types
-
-from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
+from ringrift_core.game.rules.jit import Rows, Words, kernel, register_named_tuple
 
 Floats = MutableSequence[float]
 
@@ -27,24 +25,24 @@ class EvaluationCache(NamedTuple):
     head: Words  # int64 [1] absolute offset of the next logit
 
 
-ARGUMENTS["cache"] = types.NamedTuple(
-    tuple(ARGUMENTS[name] for name in ("longs", "longs_rows", "floats_rows", "floats", "longs")), EvaluationCache
+register_named_tuple(
+    "cache", EvaluationCache, keys="longs", places="longs_rows", values="floats_rows", logits="floats", head="longs"
 )
 
 
 @kernel
 def cache_key(state_hash: int, evaluator: int) -> int:
-    """State hash and evaluator number in one number, 0 <= key < 2^62."""
+    """Combine a state hash and an evaluator number into a key, 0 <= key < 2^62."""
     return state_hash ^ (evaluator * KEY_MULTIPLIER & KEY_MAX)
 
 
 @kernel
 def find_evaluation(cache: EvaluationCache, key: int, count: int) -> int:
-    """Entry of a key with `count` legal decisions, -1 if it is not cached."""
+    """Return the entry of a position with this key and `count` legal decisions, or -1 if it is not cached."""
     entry = key % len(cache.keys)
     if cache.keys[entry] != key + 1 or cache.places[entry][1] != count:
         return -1
-    if cache.head[0] - cache.places[entry][0] > len(cache.logits):
+    if cache.head[0] - cache.places[entry][0] > len(cache.logits):  # the ring buffer has overwritten the logits
         return -1
     return entry
 
@@ -57,19 +55,21 @@ def logits_offset(cache: EvaluationCache, entry: int) -> int:
 
 @kernel
 def store_evaluation(cache: EvaluationCache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
-    """Store an evaluation, in place of whatever had its entry."""
+    """Store logits[first : first + count] and the values, evicting the entry's previous position."""
     capacity = len(cache.logits)
     if count > capacity:
         return
-    place = cache.head[0]
-    if place % capacity + count > capacity:  # logits of one entry stay together
-        place += capacity - place % capacity
-    cache.head[0] = place + count
+
+    offset = cache.head[0]
+    if offset % capacity + count > capacity:  # logits of one entry stay together
+        offset += capacity - offset % capacity
+    cache.head[0] = offset + count
+
     entry = key % len(cache.keys)
     cache.keys[entry] = key + 1
-    cache.places[entry][0] = place
+    cache.places[entry][0] = offset
     cache.places[entry][1] = count
     for i in range(count):
-        cache.logits[place % capacity + i] = logits[first + i]
+        cache.logits[offset % capacity + i] = logits[first + i]
     for seat in range(len(values)):
         cache.values[entry][seat] = values[seat]

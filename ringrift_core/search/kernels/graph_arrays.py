@@ -2,7 +2,7 @@
 
 A node is a state with a real choice, and all paths to it share it. The first nodes stand for "agent i has won", so the
 end of a game, or a position that the turn solver decides at once, takes an edge only. A node lists its legal decisions
-as *choices*, which get edges in the order of their priors. Values are win probabilities by agent, from 0.
+as *choices*, which get edges in the order of their priors. Values are win probabilities by agent; agents count from 0.
 """
 
 from collections.abc import Sequence
@@ -11,17 +11,17 @@ from typing import NamedTuple
 from numba import types
 
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
+from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel, register_named_tuple
 from ringrift_core.search.kernels import tree_arrays
 from ringrift_core.search.kernels.tree_arrays import AGENTS_MAX, CHOICES, NODES, FloatRows, Floats
 
-ROOT = AGENTS_MAX
+ROOT = AGENTS_MAX  # the root follows the nodes that stand for the winners
 
 # ---- columns of `slot`, after those of tree_arrays.py ----
 EDGES = tree_arrays.SLOT_COLUMNS  # edges in use
 NODE_LIMIT = EDGES + 1  # limits that depend on the budget alone, so that the size of the arrays changes no result
 CHOICE_LIMIT = EDGES + 2
-DESCENTS_LEFT = EDGES + 3
+DESCENTS_LEFT = EDGES + 3  # bounds the search, since descents that add no node cost no simulation
 DEPTH = EDGES + 4  # edges in `path`
 SEED = EDGES + 5
 IS_FINISHED = EDGES + 6
@@ -32,24 +32,24 @@ TURN = 1  # part of a node's identity, so the graph has no cycles
 AGENT = 2  # who decides
 FIRST_CHOICE = 3
 CHOICE_COUNT = 4
-EDGE_COUNT = 5  # the first choices have edges, and the best of the others follows them
-LAST_EDGE = 6
-VISITS = 7  # its evaluation, and the visits of its edges
+EDGE_COUNT = 5  # the first EDGE_COUNT choices have edges, and the best remaining choice comes next
+LAST_EDGE = 6  # head of the list of the node's edges, which PREVIOUS links
+VISITS = 7  # 1 for the node's evaluation, plus the visits of its edges
 WINNER = 8  # the agent that is proven to win, or NONE
-EFFORT = 9  # with which the turn solver has found no win; SOLVED if there is none
-PREFETCHED = 10  # its latest choice that was evaluated ahead of need
+EFFORT = 9  # the solver's largest effort so far, or SOLVED if it has proven that this turn has no win
+PREFETCHED = 10  # the latest choice whose position was prefetched
 NODE_COLUMNS = 11
 SOLVED = 1 << 40
 # ---- columns of `stat`, one for each agent ----
-VALUE = 0  # the evaluator's
-MEAN = AGENTS_MAX  # after search
+VALUE = 0  # the evaluator's value
+MEAN = AGENTS_MAX  # the value after search
 STAT_COLUMNS = 2 * AGENTS_MAX
 # ---- columns of `edge` ----
 PARENT = 0
 CHILD = 1
 CHOICE = 2
 EDGE_VISITS = 3
-PREVIOUS = 4  # edge of the same parent, or NONE
+PREVIOUS = 4  # the previous edge of the same parent, or NONE
 EDGE_COLUMNS = 5
 
 
@@ -74,14 +74,15 @@ class Graph(NamedTuple):
     node: Rows  # int64 [nodes, NODE_COLUMNS]
     stat: FloatRows  # float32 [nodes, STAT_COLUMNS]
     edge: Rows  # int32 [edges, EDGE_COLUMNS]
-    ids: Words  # uint16 [choices]; starts with a copy of the root's that stays in ascending order
-    priors: Floats  # float32 [choices]; those of that copy are the evaluator's policy, unchanged
+    # `ids` and `priors` begin with the root's legal ids in ascending order, and the evaluator's unchanged policy.
+    ids: Words  # uint16 [choices]
+    priors: Floats  # float32 [choices]
     table: Words  # int32 [2 * nodes] the nodes by hash, with linear probing; 0: empty
     path: Words  # int32 [nodes] the edges of the current descent
 
 
 class AllSlotGraphs(NamedTuple):
-    """The same arrays for all slots."""
+    """The arrays of `Graph` for all slots, with the slot as their first axis."""
 
     slot: Rows
     states: Sequence[Rows]
@@ -95,13 +96,18 @@ class AllSlotGraphs(NamedTuple):
 
 
 ARGUMENTS["parameters"] = types.NamedUniTuple(types.float64, len(PuctParameters._fields), PuctParameters)
-ARGUMENTS["graphs"] = types.NamedTuple(
-    (
-        ARGUMENTS["ints_rows"],
-        *(types.Array(kind, 3, "C") for kind in (types.int16, types.int64, types.float32, types.int32)),
-        *(ARGUMENTS[name] for name in ("lists", "floats_rows", "ints_rows", "ints_rows")),
-    ),
+register_named_tuple(
+    "graphs",
     AllSlotGraphs,
+    slot="ints_rows",
+    states="states_of",
+    node=types.Array(types.int64, 3, "C"),
+    stat=types.Array(types.float32, 3, "C"),
+    edge=types.Array(types.int32, 3, "C"),
+    ids="lists",
+    priors="floats_rows",
+    table="ints_rows",
+    path="ints_rows",
 )
 
 
@@ -133,7 +139,7 @@ def clear_graph(graph: Graph) -> None:
 
 @kernel
 def probe_hash_table(graph: Graph, state_hash: int, turn: int) -> int:
-    """Where `table` has the node of a position, or would have it."""
+    """Return the index in `graph.table` of a position's node, or of the empty entry where it belongs."""
     size = 2 * graph.slot[NODE_LIMIT]
     i = state_hash % size
     while graph.table[i] != 0:
@@ -148,11 +154,11 @@ def probe_hash_table(graph: Graph, state_hash: int, turn: int) -> int:
 def prepare_node(graph: Graph, state_hash: int) -> int:
     """Fill in the next free node, whose state is written already; `add_node` makes it part of the graph."""
     node = graph.slot[NODES]
-    s = graph.states[node]
+    state = graph.states[node]
     row = graph.node[node]
     row[HASH] = state_hash
-    row[TURN] = s[at.TURN]
-    row[AGENT] = s[at.AGENT + s[at.PLAYER]] - 1
+    row[TURN] = state[at.TURN]
+    row[AGENT] = state[at.AGENT + state[at.PLAYER]] - 1
     row[EDGE_COUNT] = row[VISITS] = row[EFFORT] = 0
     row[LAST_EDGE] = row[WINNER] = row[PREFETCHED] = at.NONE
     return node
@@ -188,7 +194,7 @@ def swap_choices(graph: Graph, one: int, other: int) -> None:
 
 @kernel
 def move_best_choice_to_front(graph: Graph, node: int) -> None:
-    """Move the best choice without an edge to the front of those: one step of a selection sort."""
+    """Make the unexpanded choice with the highest prior the node's next choice: one step of a selection sort."""
     best = first = next_unexpanded_choice(graph, node)
     if first != at.NONE:
         highest = graph.priors[first]
@@ -201,7 +207,7 @@ def move_best_choice_to_front(graph: Graph, node: int) -> None:
 
 @kernel
 def add_edge(graph: Graph, parent: int, child: int) -> int:
-    """Give the next choice of `parent` its edge."""
+    """Add an edge to `child` for the next choice of `parent`, and return it."""
     edge = graph.slot[EDGES]
     row = graph.edge[edge]
     row[PARENT] = parent
@@ -217,7 +223,7 @@ def add_edge(graph: Graph, parent: int, child: int) -> int:
 
 @kernel
 def edge_statistics(graph: Graph, edge: int, agent: int) -> tuple[int, float, float, bool]:
-    """The visits and prior of an edge, its value for an agent, and whether another agent is proven to win there."""
+    """Return (visits, prior, value, is_lost) of an edge for an agent. Lost means that another agent provably wins."""
     row = graph.edge[edge]
     winner = graph.node[row[CHILD]][WINNER]
     value = graph.stat[row[CHILD]][MEAN + agent]

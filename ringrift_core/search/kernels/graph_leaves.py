@@ -15,64 +15,86 @@ from ringrift_core.search.kernels.graph_simulations import apply_leaf_evaluation
 from ringrift_core.search.kernels.tree_arrays import EVALUATED, EVALUATOR, NODES, WAITING, FloatRows, Floats
 from ringrift_core.search.kernels.tree_simulations import append_leaf
 
-PREFETCH_MAX = 8  # positions of a slot in one batch; they lie in spare nodes after those in use
-RECENT_NODES = 8
+PREFETCH_MAX = 8  # most prefetched positions per slot and batch; they lie in spare nodes after those in use
+RECENT_NODES = 8  # how many of the newest nodes are candidates for prefetching
 
 
 @kernel
-def prefetch_child(g: Table, graph: Graph, shared: CrossSlotArrays, parent: int, spare: int) -> int:
-    """Put the position after a node's next choice into a spare node; its number of decisions, or 0 if not needed."""
+def prefetch_child(geometry: Table, graph: Graph, shared: CrossSlotArrays, parent: int, spare: int) -> int:
+    """Write the position after a node's next choice into the node `spare`, and return its number of decisions.
+
+    Returns 0 if there is nothing to evaluate, for example because the position is cached or was prefetched before.
+    """
     row = graph.node[parent]
     choice = gr.next_unexpanded_choice(graph, parent)
     if choice <= row[gr.PREFETCHED] or row[gr.WINNER] != at.NONE:
         return 0
+
     row[gr.PREFETCHED] = choice
-    count = play_next_choice(g, graph, shared, parent, graph.states[spare])
-    graph.node[spare][gr.HASH] = state_hash(g, graph.states[spare])
+    count = play_next_choice(geometry, graph, shared, parent, graph.states[spare])
+    graph.node[spare][gr.HASH] = state_hash(geometry, graph.states[spare])
     key = cache_key(graph.node[spare][gr.HASH], graph.slot[EVALUATOR])
     return count if find_evaluation(shared.cache, key, count) < 0 else 0
 
 
 @entry("g graphs shared parameters int longs ids longs longs")
 def collect_leaves(
-    g: Table, graphs: AllSlotGraphs, shared: CrossSlotArrays, p: PuctParameters, prefetch: int, slots: Words,
-    ids: Words, leaves: Words, offsets: Words,
-) -> int:  # fmt: skip
+    geometry: Table,
+    graphs: AllSlotGraphs,
+    shared: CrossSlotArrays,
+    params: PuctParameters,
+    prefetch: int,
+    slots: Words,
+    ids: Words,
+    leaves: Words,
+    offsets: Words,
+) -> int:
     """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
 
     Writes slot * nodes + node to `leaves`, and the legal ids of position i to ids[offsets[i] : offsets[i + 1]].
     """
-    k = 0
+    batch_size = 0
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
-        run_until_cache_miss(g, graph, shared, p)
+        run_until_cache_miss(geometry, graph, shared, params)
         if graph.slot[WAITING] == 0:
             continue
-        first = slots[i] * len(graph.node)
+
+        # Prefetch children of the nodes above the leaf, then of the newest nodes.
+        first_node = slots[i] * len(graph.node)
         leaf = graph.slot[NODES] - 1
         depth = graph.slot[gr.DEPTH]
         spare = leaf + 1
-        for j in range(depth + min(RECENT_NODES, leaf - ROOT)):  # the nodes above the leaf, then the newest ones
+        for j in range(depth + min(RECENT_NODES, leaf - ROOT)):
             if spare > leaf + prefetch:
                 break
             parent = graph.edge[graph.path[j]][gr.PARENT] if j < depth else leaf - 1 - (j - depth)
-            count = prefetch_child(g, graph, shared, parent, spare)
+            count = prefetch_child(geometry, graph, shared, parent, spare)
             if count > 0:
-                append_leaf(first + spare, shared.legal, count, k, ids, leaves, offsets)
+                append_leaf(first_node + spare, shared.legal, count, batch_size, ids, leaves, offsets)
                 shared.counters[EVALUATED] += 1
-                k = k + 1
-                spare = spare + 1
+                batch_size += 1
+                spare += 1
+
+        # The leaf comes last, because `feed_leaves` ignores a slot once its leaf has been applied.
         row = graph.node[leaf]
-        append_leaf(first + leaf, graph.ids[row[gr.FIRST_CHOICE] :], row[gr.CHOICE_COUNT], k, ids, leaves, offsets)
-        k += 1
-    return k
+        legal = graph.ids[row[gr.FIRST_CHOICE] :]
+        append_leaf(first_node + leaf, legal, row[gr.CHOICE_COUNT], batch_size, ids, leaves, offsets)
+        batch_size += 1
+    return batch_size
 
 
 @entry("graphs cache parameters longs longs longs floats floats_rows")
 def feed_leaves(
-    graphs: AllSlotGraphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words,
-    logits: Floats, values: FloatRows,
-) -> None:  # fmt: skip
+    graphs: AllSlotGraphs,
+    cache: EvaluationCache,
+    params: PuctParameters,
+    slots: Words,
+    nodes: Words,
+    offsets: Words,
+    logits: Floats,
+    values: FloatRows,
+) -> None:
     """Apply the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
@@ -80,6 +102,6 @@ def feed_leaves(
             continue
         key = cache_key(graph.node[nodes[i]][gr.HASH], graph.slot[EVALUATOR])
         store_evaluation(cache, key, logits, offsets[i], offsets[i + 1] - offsets[i], values[i])
-        if nodes[i] < graph.slot[NODES]:
+        if nodes[i] < graph.slot[NODES]:  # the leaf itself; prefetched positions only go to the cache
             graph.slot[WAITING] = 0
-            apply_leaf_evaluation(graph, p, logits[offsets[i] :], values[i])
+            apply_leaf_evaluation(graph, params, logits[offsets[i] :], values[i])

@@ -30,23 +30,26 @@ def legal_index(graph: Graph, edge: int) -> int:
 
 @kernel
 def unvisited_action_value(graph: Graph) -> float:
-    """The value of the root's unvisited decisions: its evaluation, mixed with the policy's mean of the visited ones."""
+    """Estimate the value of the root's unvisited decisions, as `completed_q` does in version 1."""
     agent = graph.node[ROOT][gr.AGENT]
-    total = 0
-    mass = weighted = 0.0
+    total_visits = 0
+    prior_sum = weighted_value_sum = 0.0
     edge = graph.node[ROOT][gr.LAST_EDGE]
     while edge != at.NONE:
         visits, _, value, _ = edge_statistics(graph, edge, agent)
         prior = graph.priors[legal_index(graph, edge)]
-        total = total + visits
-        mass = mass + prior
-        weighted = weighted + prior * value
+        total_visits += visits
+        prior_sum += prior
+        weighted_value_sum += prior * value
         edge = graph.edge[edge][gr.PREVIOUS]
-    return (graph.stat[ROOT][gr.VALUE + agent] + (total * weighted / mass if total > 0 else 0.0)) / (1 + total)
+
+    # The root's evaluation counts as one visit, and the prior-weighted mean of the visited decisions as all others.
+    searched_value_sum = total_visits * weighted_value_sum / prior_sum if total_visits > 0 else 0.0
+    return (graph.stat[ROOT][gr.VALUE + agent] + searched_value_sum) / (1 + total_visits)
 
 
 @kernel
-def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits: Words, values: Floats) -> None:
+def write_policy_target(graph: Graph, params: PuctParameters, target: Floats, visits: Words, values: Floats) -> None:
     """Write the root's visits, its target before normalisation, and its values under that target.
 
     The target is the policy times exp(target_weight * advantage). The weight does not grow with the visits, so deeper
@@ -55,9 +58,12 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
     agent = graph.node[ROOT][gr.AGENT]
     winner = graph.node[ROOT][gr.WINNER]
     baseline = unvisited_action_value(graph)
-    weight = p.target_weight / value_std_dev(graph, ROOT)
+    weight = params.target_weight / value_std_dev(graph, ROOT)
+
+    # Unvisited decisions have no advantage, so they keep their prior. At a proven root they get nothing.
     for i in range(len(target)):
         target[i] = graph.priors[i] if winner == at.NONE else 0.0
+
     mass = 0.0
     edge = graph.node[ROOT][gr.LAST_EDGE]
     while edge != at.NONE:
@@ -65,8 +71,10 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
         child = graph.edge[edge][gr.CHILD]
         visits[i], _, value, is_lost = edge_statistics(graph, edge, agent)
         if winner == at.NONE:
+            # The factor n / (n + 1) shrinks an advantage that rests on few visits.
             exponent = weight * (value - baseline) * visits[i] / (visits[i] + 1)
-            target[i] *= math.exp(-EXPONENT_MAX if is_lost else min(max(exponent, -EXPONENT_MAX / 2), EXPONENT_MAX))
+            exponent = min(max(exponent, -EXPONENT_MAX / 2), EXPONENT_MAX)
+            target[i] *= math.exp(-EXPONENT_MAX if is_lost else exponent)
         elif graph.node[child][gr.WINNER] == winner:
             target[i] = graph.priors[i]
         if not is_lost:
@@ -74,8 +82,10 @@ def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits:
             for other in range(AGENTS_MAX):
                 values[other] += target[i] * graph.stat[child][gr.MEAN + other]
         edge = graph.edge[edge][gr.PREVIOUS]
+
+    # The root's value is the target-weighted mean of the visited decisions that are not lost.
+    has_mean = mass > 0 and winner == at.NONE
     for other in range(AGENTS_MAX):
-        has_mean = mass > 0 and winner == at.NONE
         values[other] = min(1.0, values[other] / mass) if has_mean else graph.stat[ROOT][gr.MEAN + other]
 
 
@@ -85,22 +95,33 @@ def normalise_and_sample_target(graph: Graph, target: Floats) -> tuple[float, in
     total = surprise = 0.0
     for i in range(len(target)):
         total += target[i]
-    remaining = next_random(graph.slot[gr.SEED]) / LEHMER_MODULUS
-    drawn = 0
+
+    # One pass normalises, sums KL(target || policy), and samples by inverting the cumulative distribution.
+    remaining_mass = next_random(graph.slot[gr.SEED]) / LEHMER_MODULUS
+    drawn_index = 0
     for i in range(len(target)):
         target[i] /= total
         if target[i] > 0:
             surprise += target[i] * math.log(target[i] / graph.priors[i])
-            drawn = i if remaining > 0 else drawn
-            remaining -= target[i]
-    return surprise, graph.ids[drawn]
+            drawn_index = i if remaining_mass > 0 else drawn_index
+            remaining_mass -= target[i]
+    return surprise, graph.ids[drawn_index]
 
 
 @entry("graphs parameters longs longs ids floats longs floats_rows floats longs longs")
 def read_results(
-    graphs: AllSlotGraphs, p: PuctParameters, slots: Words, offsets: Words, ids: Words, targets: Floats, visits: Words,
-    values: FloatRows, surprise: Floats, best: Words, drawn: Words,
-) -> None:  # fmt: skip
+    graphs: AllSlotGraphs,
+    params: PuctParameters,
+    slots: Words,
+    offsets: Words,
+    ids: Words,
+    targets: Floats,
+    visits: Words,
+    values: FloatRows,
+    surprise: Floats,
+    best: Words,
+    drawn: Words,
+) -> None:
     """Write the fields of `RootResults` for finished slots; `visits` and `values` must be zero before."""
     for i in range(len(slots)):
         graph = gr.get_slot_graph(graphs, slots[i])
@@ -108,7 +129,9 @@ def read_results(
         end = offsets[i + 1]
         for j in range(end - first):
             ids[first + j] = graph.ids[j]
-        write_policy_target(graph, p, targets[first:end], visits[first:end], values[i])
+        write_policy_target(graph, params, targets[first:end], visits[first:end], values[i])
         surprise[i], drawn[i] = normalise_and_sample_target(graph, targets[first:end])
-        edge = select_final_edge(graph, p, ROOT)
-        best[i] = graph.ids[gr.next_unexpanded_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]]
+
+        edge = select_final_edge(graph, params, ROOT)
+        choice = gr.next_unexpanded_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]
+        best[i] = graph.ids[choice]

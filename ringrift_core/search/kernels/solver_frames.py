@@ -1,8 +1,9 @@
 """The positions of the bitboard solver, called frames, and the facts that hold for a whole turn.
 
-`f` is one flat int64 array: a header, then frames of f[FRAME_WORDS] words each, which are addressed by their offsets.
+`frames` is one flat int64 array: a header, then frames of frames[FRAME_WORDS] words each, addressed by their offsets.
 Colours are relative to the mover, who is 0. A stack is one word: its cell in the low byte, then four bits for each
 ring from the top, of which the bit of its colour is set. The first stack of a frame is the one that moves.
+Kernels import this module as `fr`.
 """
 
 from ringrift_core.game.rules import array_layout as at
@@ -16,7 +17,8 @@ CELL_MASK = 255
 RING_BITS = 4
 RING_MASK = 15
 MOVER = 1  # a ring of the mover
-EACH_RING = 0x1111111111111
+EACH_RING = 0x1111111111111  # multiplying a ring by this repeats it 13 times
+END_OF_RINGS = 1 << 52  # the first bit after those 13 rings
 HEIGHT_MAX = 11  # leaves space in the word for a placed and a captured ring; play reaches 9
 
 # ---- words of a frame ----
@@ -33,8 +35,8 @@ FRAME_WORDS = 0
 PLAYERS = 1
 LINE_LENGTH = 2
 COLLAPSED_TO_WIN = 3  # collapsed cells on the board with which the mover wins by territory
-COLLAPSED_TO_TIE = 4  # the same, with which it has as much territory as the best opponent
-OWN_HAND = 5  # after the placement
+COLLAPSED_TO_TIE = 4  # collapsed cells with which the mover has as much territory as the best opponent
+OWN_HAND = 5  # rings in the mover's hand after the placement
 OTHER_HANDS = 6
 QUEUE_END = 7  # offset of the next free frame
 QUEUE_LIMIT = 8  # frames from this offset on are not queued
@@ -53,89 +55,96 @@ QUEUE = CLAIMED + FRAME_WORDS_MAX
 @kernel
 def cap_height(rings: int) -> int:
     """The number of equal rings at the top of a stack that is not empty."""
-    return lowest_bit(rings ^ ((rings & RING_MASK) * EACH_RING | 1 << 52)) >> 2
+    # The cap ends where the stack first differs from one that has only the top ring's colour.
+    uniform_stack = (rings & RING_MASK) * EACH_RING | END_OF_RINGS
+    return lowest_bit(rings ^ uniform_stack) >> 2  # four bits per ring
 
 
 @kernel
-def copy_frame(f: Words, source: int, target: int) -> None:
+def copy_frame(frames: Words, source: int, target: int) -> None:
     """Copy a frame."""
-    for word in range(f[FRAME_WORDS]):
-        f[target + word] = f[source + word]
+    for word in range(frames[FRAME_WORDS]):
+        frames[target + word] = frames[source + word]
 
 
 @kernel
-def all_markers(f: Words, frame: int) -> int:
+def all_markers(frames: Words, frame: int) -> int:
     """The markers of all colours."""
-    return f[frame + MARKERS] | f[frame + MARKERS + 1] | f[frame + MARKERS + 2] | f[frame + MARKERS + 3]
+    first = frame + MARKERS
+    return frames[first] | frames[first + 1] | frames[first + 2] | frames[first + 3]
 
 
 @kernel
-def remove_markers(f: Words, frame: int, cells: int) -> None:
+def remove_markers(frames: Words, frame: int, cells: int) -> None:
     """Remove the markers of all colours from some cells."""
     for owner in range(4):
-        f[frame + MARKERS + owner] &= ~cells
+        frames[frame + MARKERS + owner] &= ~cells
 
 
 @kernel
-def remove_rings(f: Words, frame: int, stack: int, count: int) -> None:
+def remove_rings(frames: Words, frame: int, stack: int, count: int) -> None:
     """Take rings from the top of the stack in word `stack` of a frame."""
-    cell = f[frame + stack] & CELL_MASK
-    rings = f[frame + stack] >> (CELL_BITS + RING_BITS * count)
-    f[frame + stack] = rings << CELL_BITS | cell
+    cell = frames[frame + stack] & CELL_MASK
+    rings = frames[frame + stack] >> (CELL_BITS + RING_BITS * count)
+    frames[frame + stack] = rings << CELL_BITS | cell
     if rings == 0:
-        f[frame + OCCUPIED] &= ~bit(cell)
+        frames[frame + OCCUPIED] &= ~bit(cell)
 
 
 @kernel
-def has_won(f: Words, frame: int) -> bool:
+def has_won(frames: Words, frame: int) -> bool:
     """Whether the mover has enough rings or territory; the rest of the turn cannot take them away (R170, R171)."""
-    return f[frame + RINGS_NEEDED] <= 0 or popcount(f[frame + COLLAPSED]) >= f[COLLAPSED_TO_WIN]
+    return frames[frame + RINGS_NEEDED] <= 0 or popcount(frames[frame + COLLAPSED]) >= frames[COLLAPSED_TO_WIN]
 
 
 @kernel
-def load_win_conditions(g: Table, s: Words, f: Words) -> None:
+def load_win_conditions(geometry: Table, state: Words, frames: Words) -> None:
     """Write the header for a state."""
     other_territory = best_territory = other_hands = other_rings = 0
-    for seat in range(1, s[at.SEATS] + 1):
-        if seat != s[at.PLAYER]:
-            other_territory += s[at.TERRITORY + seat]
-            best_territory = max(best_territory, s[at.TERRITORY + seat])
-            other_hands += s[at.HAND + seat]
-            other_rings += s[at.RINGS + seat]
-    f[PLAYERS] = s[at.SEATS]
-    f[LINE_LENGTH] = s[at.LINE_LENGTH]
-    f[COLLAPSED_TO_WIN] = other_territory + max(territory_to_win(g, s), other_territory + 1)
-    f[COLLAPSED_TO_TIE] = other_territory + best_territory
-    f[OWN_HAND] = s[at.HAND + s[at.PLAYER]]
-    f[OTHER_HANDS] = other_hands
-    f[HAS_MOVED] = 0
-    f[IS_INCOMPLETE] = 0
-    f[NEEDS_RULES] = int(other_hands + other_rings == 0)
+    for seat in range(1, state[at.SEATS] + 1):
+        if seat != state[at.PLAYER]:
+            other_territory += state[at.TERRITORY + seat]
+            best_territory = max(best_territory, state[at.TERRITORY + seat])
+            other_hands += state[at.HAND + seat]
+            other_rings += state[at.RINGS + seat]
+
+    frames[PLAYERS] = state[at.SEATS]
+    frames[LINE_LENGTH] = state[at.LINE_LENGTH]
+    # Only the mover gains territory in its turn. It needs the minimum, and more than all opponents together (R171).
+    frames[COLLAPSED_TO_WIN] = other_territory + max(territory_to_win(geometry, state), other_territory + 1)
+    frames[COLLAPSED_TO_TIE] = other_territory + best_territory
+    frames[OWN_HAND] = state[at.HAND + state[at.PLAYER]]
+    frames[OTHER_HANDS] = other_hands
+    frames[HAS_MOVED] = 0
+    frames[IS_INCOMPLETE] = 0
+    frames[NEEDS_RULES] = int(other_hands + other_rings == 0)
 
 
 @kernel
-def load_position(g: Table, s: Words, f: Words) -> None:
+def load_position(geometry: Table, state: Words, frames: Words) -> None:
     """Write the header and the frame START for a state; no stack is the moving one yet."""
-    load_win_conditions(g, s, f)
-    seats = s[at.SEATS]
-    shift = seats - s[at.PLAYER]
+    load_win_conditions(geometry, state, frames)
+    seats = state[at.SEATS]
+    shift = seats - state[at.PLAYER]  # (seat + shift) % seats is the colour relative to the mover
     words = STACKS + 1
     for word in range(words):
-        f[START + word] = 0
-    f[START + RINGS_NEEDED] = rings_to_win(g, s) - s[at.ELIMINATED + s[at.PLAYER]]
-    for cell in range(g[at.CELLS]):
-        code = s[at.CODE + cell]
+        frames[START + word] = 0
+    frames[START + RINGS_NEEDED] = rings_to_win(geometry, state) - state[at.ELIMINATED + state[at.PLAYER]]
+
+    for cell in range(geometry[at.CELLS]):
+        code = state[at.CODE + cell]
         if code > at.COLLAPSED:
-            f[START + COLLAPSED] |= bit(cell)
+            frames[START + COLLAPSED] |= bit(cell)
         elif code > at.STACK:
-            f[NEEDS_RULES] |= int(height(g, s, cell) > HEIGHT_MAX)
-            f[START + OCCUPIED] |= bit(cell)
-            f[START + words] = cell
-            ring = top_ring_index(g, s, cell)
-            for depth in range(min(height(g, s, cell), HEIGHT_MAX)):
-                f[START + words] |= bit(CELL_BITS + RING_BITS * depth + (ring_owner(g, s, ring) + shift) % seats)
-                ring = ring_below(g, s, ring)
+            frames[NEEDS_RULES] |= int(height(geometry, state, cell) > HEIGHT_MAX)
+            frames[START + OCCUPIED] |= bit(cell)
+            frames[START + words] = cell
+            ring = top_ring_index(geometry, state, cell)
+            for depth in range(min(height(geometry, state, cell), HEIGHT_MAX)):
+                colour = (ring_owner(geometry, state, ring) + shift) % seats
+                frames[START + words] |= bit(CELL_BITS + RING_BITS * depth + colour)
+                ring = ring_below(geometry, state, ring)
             words += 1
         elif code != at.EMPTY:
-            f[START + MARKERS + (code + shift) % seats] |= bit(cell)
-    f[FRAME_WORDS] = words
+            frames[START + MARKERS + (code + shift) % seats] |= bit(cell)
+    frames[FRAME_WORDS] = words

@@ -2,12 +2,13 @@
 
 Each stack that can start the turn is followed breadth first, so a limited search has tried the shortest chains.
 `effort` is the number of positions from which each such stack may move or capture.
+A move is *quiet* if it leads to no line and no region.
 """
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
-from ringrift_core.search.kernels import solver_frames as tf
+from ringrift_core.search.kernels import solver_frames as fr
 from ringrift_core.search.kernels.bitboard import bit, lowest_bit, popcount
 from ringrift_core.search.kernels.solver_claims import has_line_or_region, wins_by_lines_or_regions
 from ringrift_core.search.kernels.solver_frames import (
@@ -29,181 +30,218 @@ def capture_landings(tables: Words, cell: int, rings: int, target: int, blocked:
     """Where a stack with these rings on `cell` may land if it captures from the stack `target` (R101)."""
     pair = cell * bb.CELLS + (target & CELL_MASK)
     ray = tables[bb.BEYOND + pair]
+    # The target must share a ray with the cell, still have a ring, and be in sight.
     if ray == 0 or target <= CELL_MASK or tables[bb.BETWEEN + pair] & blocked != 0:
         return 0
-    if tf.cap_height(target >> CELL_BITS) > tf.cap_height(rings):
+    if fr.cap_height(target >> CELL_BITS) > fr.cap_height(rings):
         return 0
     free = bb.clip_ascending_ray(ray, blocked) if target & CELL_MASK > cell else bb.clip_descending_ray(ray, blocked)
     return free & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(rings)]
 
 
 @kernel
-def can_capture(tables: Words, f: Words, frame: int, cell: int, rings: int) -> bool:
+def can_capture(tables: Words, frames: Words, frame: int, cell: int, rings: int) -> bool:
     """Whether the mover would have a capture with these rings on `cell`."""
-    if rings & tf.MOVER == 0:
+    if rings & fr.MOVER == 0:
         return False
-    blocked = f[frame + OCCUPIED] | f[frame + COLLAPSED]
-    for target in range(frame + STACKS + 1, frame + f[tf.FRAME_WORDS]):
-        if capture_landings(tables, cell, rings, f[target], blocked) != 0:
+    blocked = frames[frame + OCCUPIED] | frames[frame + COLLAPSED]
+    for target in range(frame + STACKS + 1, frame + frames[fr.FRAME_WORDS]):
+        if capture_landings(tables, cell, rings, frames[target], blocked) != 0:
             return True
     return False
 
 
 @kernel
-def move_stack(f: Words, frame: int, path: int, landing: int, target: int) -> None:
+def move_stack(frames: Words, frame: int, path: int, landing: int, target: int) -> None:
     """Move a frame's moving stack over `path`; it captures from the stack in word `target`, unless that is STACKS."""
-    source = bit(f[frame + STACKS] & CELL_MASK)
-    rings = f[frame + STACKS] >> CELL_BITS
-    markers = tf.all_markers(f, frame)
-    own = f[frame + tf.MARKERS]
-    f[frame + COLLAPSED] |= path & own
-    tf.remove_markers(f, frame, path | bit(landing))
-    f[frame + tf.MARKERS] |= source | (path & markers & ~own)
-    f[frame + OCCUPIED] ^= source | bit(landing)
+    source = bit(frames[frame + STACKS] & CELL_MASK)
+    rings = frames[frame + STACKS] >> CELL_BITS
+    markers = fr.all_markers(frames, frame)
+    own_markers = frames[frame + fr.MARKERS]
+
+    # Passed markers of the mover collapse, those of opponents flip, and the source gets a marker (R092).
+    frames[frame + COLLAPSED] |= path & own_markers
+    fr.remove_markers(frames, frame, path | bit(landing))
+    frames[frame + fr.MARKERS] |= source | (path & markers & ~own_markers)
+    frames[frame + OCCUPIED] ^= source | bit(landing)
+
+    # A captured ring goes to the bottom of the stack (R102).
     if target != STACKS:
-        rings |= ((f[frame + target] >> CELL_BITS) & tf.RING_MASK) << (tf.RING_BITS * popcount(rings))
-        tf.remove_rings(f, frame, target, 1)
-    f[frame + STACKS] = rings << CELL_BITS | landing
+        captured_ring = (frames[frame + target] >> CELL_BITS) & fr.RING_MASK
+        rings |= captured_ring << (fr.RING_BITS * popcount(rings))
+        fr.remove_rings(frames, frame, target, 1)
+    frames[frame + STACKS] = rings << CELL_BITS | landing
+
+    # Landing on a marker eliminates the top ring.
     if markers & bit(landing) != 0:
-        tf.remove_rings(f, frame, STACKS, 1)
-        f[frame + tf.RINGS_NEEDED] -= 1
+        fr.remove_rings(frames, frame, STACKS, 1)
+        frames[frame + fr.RINGS_NEEDED] -= 1
 
 
 @kernel
-def wins_at_any_landing(tables: Words, f: Words, frame: int, target: int, landings: int) -> bool:
-    """Whether a move or capture to one of the landings wins; queues those after which the stack can capture."""
-    cell = f[frame + STACKS] & CELL_MASK
+def wins_at_any_landing(tables: Words, frames: Words, frame: int, target: int, landings: int) -> bool:
+    """Return whether a move or capture to one of the landings wins, and queue the frames that can capture next."""
+    cell = frames[frame + STACKS] & CELL_MASK
     is_move = target == STACKS
     while landings != 0:
         landing = lowest_bit(landings)
         landings ^= bit(landing)
-        child = f[tf.QUEUE_END]
-        is_quiet = is_move and f[tf.QUIET_LANDINGS] & bit(landing) != 0
-        if is_quiet and child >= f[tf.QUEUE_LIMIT]:
-            f[tf.IS_INCOMPLETE] = 1
+        child = frames[fr.QUEUE_END]
+        is_quiet = is_move and frames[fr.QUIET_LANDINGS] & bit(landing) != 0
+        if is_quiet and child >= frames[fr.QUEUE_LIMIT]:
+            frames[fr.IS_INCOMPLETE] = 1
             continue
-        tf.copy_frame(f, frame, child)
-        move_stack(f, child, tables[bb.BETWEEN + cell * bb.CELLS + landing], landing, target)
-        if tf.has_won(f, child):
+
+        # Play the move in the first free frame of the queue.
+        fr.copy_frame(frames, frame, child)
+        move_stack(frames, child, tables[bb.BETWEEN + cell * bb.CELLS + landing], landing, target)
+        if fr.has_won(frames, child):
             return True
-        continues = can_capture(tables, f, child, landing, f[child + STACKS] >> CELL_BITS)
-        if not is_quiet and (is_move or not continues):  # a chain of captures must be completed (R103)
-            if f[child + OCCUPIED] == 0 or has_line_or_region(tables, f, child, 0):
-                if wins_by_lines_or_regions(tables, f, child):
+
+        # Try to end the movement here.
+        can_continue = can_capture(tables, frames, child, landing, frames[child + STACKS] >> CELL_BITS)
+        if not is_quiet and (is_move or not can_continue):  # a chain of captures must be completed (R103)
+            if frames[child + OCCUPIED] == 0 or has_line_or_region(tables, frames, child, 0):
+                if wins_by_lines_or_regions(tables, frames, child):
                     return True
             elif is_move:
-                f[tf.QUIET_LANDINGS] |= bit(landing)
-        if continues and child < f[tf.QUEUE_LIMIT]:
-            f[tf.QUEUE_END] += f[tf.FRAME_WORDS]
-        elif continues:
-            f[tf.IS_INCOMPLETE] = 1
+                frames[fr.QUIET_LANDINGS] |= bit(landing)
+
+        # Keep the frame if the stack can go on capturing.
+        if can_continue and child < frames[fr.QUEUE_LIMIT]:
+            frames[fr.QUEUE_END] += frames[fr.FRAME_WORDS]
+        elif can_continue:
+            frames[fr.IS_INCOMPLETE] = 1
     return False
 
 
 @kernel
-def queue_starting_stack(f: Words, cell: int, placed: int, effort: int) -> int:
-    """Queue the frame in which the stack on `cell` moves, with so many new rings on top; return its rings."""
-    tf.copy_frame(f, START, QUEUE)
+def queue_starting_stack(frames: Words, cell: int, placed: int, effort: int) -> int:
+    """Restart the queue with the stack on `cell` as the moving one, after placing `placed` rings. Return its rings."""
+    fr.copy_frame(frames, START, QUEUE)
     rings = 0
-    if f[QUEUE + OCCUPIED] & bit(cell) != 0:
-        stack = QUEUE + STACKS + 1 + popcount(f[QUEUE + OCCUPIED] & ~(-1 << cell))
-        rings = f[stack] >> CELL_BITS
-        f[stack] = 0
+    if frames[QUEUE + OCCUPIED] & bit(cell) != 0:
+        # Stacks are stored in the order of their cells, so the occupied cells below this one give its index.
+        stack = QUEUE + STACKS + 1 + popcount(frames[QUEUE + OCCUPIED] & ~(-1 << cell))
+        rings = frames[stack] >> CELL_BITS
+        frames[stack] = 0
     for _ in range(placed):
-        rings = rings << tf.RING_BITS | tf.MOVER
-    f[QUEUE + STACKS] = rings << CELL_BITS | cell
-    f[QUEUE + OCCUPIED] |= bit(cell)
-    f[tf.QUEUE_END] = QUEUE + f[tf.FRAME_WORDS]
-    f[tf.QUEUE_LIMIT] = QUEUE + effort * f[tf.FRAME_WORDS]
-    f[tf.CLAIMS_LEFT] = CLAIMS_PER_EFFORT * (effort + 1)
+        rings = rings << fr.RING_BITS | fr.MOVER
+    frames[QUEUE + STACKS] = rings << CELL_BITS | cell
+    frames[QUEUE + OCCUPIED] |= bit(cell)
+
+    frames[fr.QUEUE_END] = QUEUE + frames[fr.FRAME_WORDS]
+    frames[fr.QUEUE_LIMIT] = QUEUE + effort * frames[fr.FRAME_WORDS]
+    frames[fr.CLAIMS_LEFT] = CLAIMS_PER_EFFORT * (effort + 1)
     return rings
 
 
 @kernel
-def queued_stack_can_win(tables: Words, f: Words, moves: int) -> bool:
+def queued_stack_can_win(tables: Words, frames: Words, moves: int) -> bool:
     """Whether the queued stack wins after a capture, or after a move to one of the cells `moves`."""
     frame = QUEUE
-    while frame < f[tf.QUEUE_END]:
-        blocked = f[frame + OCCUPIED] | f[frame + COLLAPSED]
-        cell = f[frame + STACKS] & CELL_MASK
-        rings = f[frame + STACKS] >> CELL_BITS
-        for target in range(f[tf.FRAME_WORDS] - 1, STACKS - 1, -1):
-            landings = moves if target == STACKS else capture_landings(tables, cell, rings, f[frame + target], blocked)
+    while frame < frames[fr.QUEUE_END]:
+        blocked = frames[frame + OCCUPIED] | frames[frame + COLLAPSED]
+        cell = frames[frame + STACKS] & CELL_MASK
+        rings = frames[frame + STACKS] >> CELL_BITS
+        # Every other stack is a possible target. The moving stack's own word, STACKS, stands for a plain move.
+        for target in range(frames[fr.FRAME_WORDS] - 1, STACKS - 1, -1):
+            if target == STACKS:
+                landings = moves
+            else:
+                landings = capture_landings(tables, cell, rings, frames[frame + target], blocked)
             if landings != 0:
-                f[tf.HAS_MOVED] = 1
-                if wins_at_any_landing(tables, f, frame, target, landings):
+                frames[fr.HAS_MOVED] = 1
+                if wins_at_any_landing(tables, frames, frame, target, landings):
                     return True
-        moves = 0
-        frame += f[tf.FRAME_WORDS]
+        moves = 0  # after the first frame, only captures are legal
+        frame += frames[fr.FRAME_WORDS]
     return False
 
 
 @kernel
-def cells_that_can_capture(tables: Words, f: Words, height: int) -> int:
+def cells_that_can_capture(tables: Words, frames: Words, height: int) -> int:
     """The cells of START from which a new stack of this height could capture."""
-    rings = tf.EACH_RING & ~(-1 << (tf.RING_BITS * height))
-    blocked = f[START + OCCUPIED] | f[START + COLLAPSED]
+    rings = fr.EACH_RING & ~(-1 << (fr.RING_BITS * height))
+    blocked = frames[START + OCCUPIED] | frames[START + COLLAPSED]
     cells = 0
-    for target in range(START + STACKS + 1, START + f[tf.FRAME_WORDS]):
-        remaining = bb.reachable_cells(tables, f[target] & CELL_MASK, blocked) & ~cells
+    for target in range(START + STACKS + 1, START + frames[fr.FRAME_WORDS]):
+        remaining = bb.reachable_cells(tables, frames[target] & CELL_MASK, blocked) & ~cells
         while remaining != 0:
             cell = lowest_bit(remaining)
             remaining ^= bit(cell)
-            if capture_landings(tables, cell, rings, f[target], blocked) != 0:
+            if capture_landings(tables, cell, rings, frames[target], blocked) != 0:
                 cells |= bit(cell)
     return cells
 
 
 @kernel
-def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[int, int, int], effort: int) -> bool:
-    """Whether a turn that starts on a cell wins. `attacks`: `cells_that_can_capture` for stacks of 1 to 3 rings."""
-    hand = s[at.HAND + s[at.PLAYER]]
-    is_empty = s[at.CODE + cell] == at.EMPTY
-    fewest = 0 if s[at.CODE + cell] == at.STACK + s[at.PLAYER] else 1
-    most = min(hand, at.PLACE_MAX if is_empty else 1) if s[at.PHASE] == at.PLACEMENT else 0
-    if fewest > most:
+def wins_from_cell(
+    state: Words, tables: Words, frames: Words, cell: int, attacks: tuple[int, int, int], effort: int
+) -> bool:
+    """Return whether the mover can win by moving from `cell`, with or without placing rings there.
+
+    attacks[i] holds the cells from which a new stack of i + 1 rings could capture.
+    """
+    hand = state[at.HAND + state[at.PLAYER]]
+    is_empty = state[at.CODE + cell] == at.EMPTY
+    placed_min = 0 if state[at.CODE + cell] == at.STACK + state[at.PLAYER] else 1
+    placed_max = min(hand, at.PLACE_MAX if is_empty else 1) if state[at.PHASE] == at.PLACEMENT else 0
+    if placed_min > placed_max:
         return False
-    blocked = f[START + OCCUPIED] | f[START + COLLAPSED]
-    markers = tf.all_markers(f, START)
+
+    # If the marker left on the cell makes no line or region, every move that touches no marker is quiet.
+    blocked = frames[START + OCCUPIED] | frames[START + COLLAPSED]
+    markers = fr.all_markers(frames, START)
     reach = bb.reachable_cells(tables, cell, blocked)
-    is_quiet = not (tf.has_won(f, START) or has_line_or_region(tables, f, START, bit(cell)))
-    f[tf.QUIET_LANDINGS] = bb.reachable_cells(tables, cell, blocked | markers) if is_quiet else 0
-    for placed in range(fewest, most + 1):
-        f[tf.OWN_HAND] = hand - placed
-        moves = reach & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(queue_starting_stack(f, cell, placed, effort))]
-        f[tf.HAS_MOVED] |= int(moves != 0)
-        if is_empty:  # a stack that lands on a marker loses a ring
-            attacking = attacks[placed - 1] & ~markers | (attacks[placed - 2] & markers if placed > 1 else 0)
-            moves &= attacking | ~f[tf.QUIET_LANDINGS]
-        if queued_stack_can_win(tables, f, moves):
+    is_quiet = not (fr.has_won(frames, START) or has_line_or_region(tables, frames, START, bit(cell)))
+    frames[fr.QUIET_LANDINGS] = bb.reachable_cells(tables, cell, blocked | markers) if is_quiet else 0
+
+    for placed in range(placed_min, placed_max + 1):
+        frames[fr.OWN_HAND] = hand - placed
+        rings = queue_starting_stack(frames, cell, placed, effort)
+        moves = reach & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(rings)]
+        frames[fr.HAS_MOVED] |= int(moves != 0)
+        if is_empty:
+            # A quiet move is worth trying only if a capture can follow. Landing on a marker costs a ring.
+            attacking_cells = attacks[placed - 1] & ~markers
+            if placed > 1:
+                attacking_cells |= attacks[placed - 2] & markers
+            moves &= attacking_cells | ~frames[fr.QUIET_LANDINGS]
+        if queued_stack_can_win(tables, frames, moves):
             return True
     return False
 
 
 @kernel
-def wins_by_moving(s: Words, tables: Words, f: Words, effort: int) -> bool:
+def wins_by_moving(state: Words, tables: Words, frames: Words, effort: int) -> bool:
     """Whether a win was found for the loaded state, whose phase is placement, movement, capture or chain capture."""
-    if s[at.PHASE] >= at.CAPTURE:
-        queue_starting_stack(f, s[at.ACTIVE], 0, effort)
-        return (s[at.PHASE] == at.CAPTURE and wins_by_lines_or_regions(tables, f, QUEUE)) or queued_stack_can_win(
-            tables, f, 0
-        )
-    cells = f[START + OCCUPIED]
+    if state[at.PHASE] >= at.CAPTURE:
+        queue_starting_stack(frames, state[at.ACTIVE], 0, effort)
+        can_skip_capture = state[at.PHASE] == at.CAPTURE
+        if can_skip_capture and wins_by_lines_or_regions(tables, frames, QUEUE):
+            return True
+        return queued_stack_can_win(tables, frames, 0)
+
+    # Find the cells from which the movement can start.
+    cells = frames[START + OCCUPIED]
     attacks = (ALL_CELLS, ALL_CELLS, ALL_CELLS)
-    if s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
-        cells = bit(s[at.MUST_MOVE])
-    elif s[at.PHASE] == at.PLACEMENT and f[tf.OWN_HAND] > 0:
-        cells = tables[bb.BOARD] & ~f[START + COLLAPSED] & ~tf.all_markers(f, START)
+    if state[at.PHASE] == at.MOVEMENT and state[at.MUST_MOVE] != at.NONE:
+        cells = bit(state[at.MUST_MOVE])
+    elif state[at.PHASE] == at.PLACEMENT and frames[fr.OWN_HAND] > 0:
+        cells = tables[bb.BOARD] & ~frames[START + COLLAPSED] & ~fr.all_markers(frames, START)
         if effort > 1:
             attacks = (
-                cells_that_can_capture(tables, f, 1),
-                cells_that_can_capture(tables, f, 2),
-                cells_that_can_capture(tables, f, 3),
+                cells_that_can_capture(tables, frames, 1),
+                cells_that_can_capture(tables, frames, 2),
+                cells_that_can_capture(tables, frames, 3),
             )
+
     while cells != 0:
-        cell = f[tf.LAST_WINNING_CELL] if cells & bit(f[tf.LAST_WINNING_CELL]) != 0 else lowest_bit(cells)
+        last_winning_cell = frames[fr.LAST_WINNING_CELL]
+        cell = last_winning_cell if cells & bit(last_winning_cell) != 0 else lowest_bit(cells)
         cells ^= bit(cell)
-        if wins_from_cell(s, tables, f, cell, attacks, effort):
-            f[tf.LAST_WINNING_CELL] = cell
+        if wins_from_cell(state, tables, frames, cell, attacks, effort):
+            frames[fr.LAST_WINNING_CELL] = cell
             return True
     return False

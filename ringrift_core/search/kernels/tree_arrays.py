@@ -1,10 +1,11 @@
-"""The trees of many games in flat arrays: their layout, and kernels that create and score nodes.
+"""The trees of search version 1 in flat arrays: their layout, and kernels that create and score nodes.
 
-A *slot* is one game's search. It owns the rows slot * nodes .. of the node arrays; the first one is its root, and nodes
-refer to each other by their distance from it. A node is a state with a real choice or the end of a game: forced
-decisions are played when it is made (R070), so they cost no simulation. A decision has a node once it was visited; for
-the others a node has *choices*, which are followed most probable first. The root has all its decisions. Values are win
-probabilities by *agent*, not by seat, so backing up over swap_sides (R180) needs no exchange.
+A slot owns `nodes` consecutive rows of the node arrays. The first one is its root, and nodes refer to each other by
+their distance from it. A node is a state with a real choice or the end of a game: forced decisions are played when it
+is made (R070), so they cost no simulation.
+
+The decisions that a node may still follow are its *choices*. They get a child on their first visit, the most probable
+first. Values are win probabilities by *agent*, not by seat, so backing up over swap_sides (R180) needs no exchange.
 """
 
 from collections.abc import MutableSequence, Sequence
@@ -14,7 +15,7 @@ from numba import types
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
-from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, kernel
+from ringrift_core.game.rules.jit import Rows, Table, Words, kernel, register_named_tuple
 from ringrift_core.search.kernels.evaluation_cache import EvaluationCache
 
 Floats = MutableSequence[float]
@@ -33,20 +34,20 @@ SLOT_COLUMNS = 8
 # ---- columns of `node` ----
 COUNT = 0  # legal decisions; 0 = the game is over here
 AGENT = 1  # agent that decides, from 0
-FIRST = 2  # first choice
-KEPT = 3  # choices
-SORTED = 4  # choices that are in their order; the others come after them in any order
-EXPANDED = 5  # decisions that have a node: the first ones of the choices
-CHILD = 6  # node of the lowest of them, NONE without one
-NEXT = 7  # the same parent's node of the next higher decision, NONE after the last
+FIRST = 2  # index of the node's first choice within its slot
+KEPT = 3  # number of choices
+SORTED = 4  # the first SORTED choices are in order, best first
+EXPANDED = 5  # the first EXPANDED choices have a child
+CHILD = 6  # the child with the lowest decision, or NONE
+NEXT = 7  # the sibling with the next higher decision, or NONE
 PARENT = 8
-DECISION = 9  # that leads here: its id, under the root its index among the root's decisions
+DECISION = 9  # id of the decision that leads here; for a child of the root, its index in `root_ids`
 VISITS = 10
 STARTED = 11  # visits, including one whose leaf is waiting; under the root only
 NODE_COLUMNS = 12
 # ---- columns of `stat` ----
-PRIOR = 0  # of the decision that leads here
-GUMBEL_LOGIT = 1  # its noise + logit, under the root only
+PRIOR = 0  # prior of the decision that leads here
+GUMBEL_LOGIT = 1  # noise + logit of that decision, for children of the root only
 AGENTS_MAX = 4
 VALUE = 2  # the evaluator's value or the result of the game, one column per agent
 VALUE_SUM = VALUE + AGENTS_MAX  # sum of the values that were backed up through the node, one column per agent
@@ -69,74 +70,73 @@ class Tree(NamedTuple):
     keys: Words  # int64 [slots * nodes] state hashes
     rest: Floats  # float64 [slots * nodes] sum of the priors of the decisions without a node
     choice_ids: Words  # uint16 [slots * choices] decisions as in DECISION
-    choice_scores: Floats  # float32 [slots * choices] priors; of the root's choices noise + logit
+    choice_scores: Floats  # float32 [slots * choices] priors, or noise + logit at the root
     root_ids: Rows  # uint16 [slots, most decisions of a root]
     root_priors: FloatRows  # float32 [slots, most decisions of a root]
     schedule: Rows  # int32 [slots, nodes] visits that a root decision must have, by simulation
     seeds: Words  # int64 [slots] generator of each slot
     counters: Words  # int64 [COUNTERS]
-    logits: Floats  # float32 [actions] scratch, as the next two: logits minus the largest one
-    priors: Floats  # float32 [actions] their exponentials, then priors
-    scores: Floats  # float32 [actions] noise + logits
+    logits: Floats  # float32 [actions] scratch: logits minus the largest one
+    priors: Floats  # float32 [actions] scratch: exponentials of `logits`, then priors
+    scores: Floats  # float32 [actions] scratch: noise + logits
     cache: EvaluationCache
-    nodes: int  # rows of each slot
-    choices: int  # of each slot
-    kept_max: int  # choices of a node below the root
-    leaves_max: int  # of a slot that may wait at once
+    nodes: int  # nodes per slot
+    choices: int  # choices per slot
+    kept_max: int  # most choices that a node below the root keeps
+    leaves_max: int  # most leaves of one slot that may wait at once
     visit_weight: float  # c_visit of the completed-Q transform
-    value_weight: float  # c_scale of it, for values in [0, 1]
+    value_weight: float  # c_scale of the completed-Q transform, for values in [0, 1]
 
 
-ARGUMENTS["tree"] = types.NamedTuple(
-    (
-        ARGUMENTS["states"],
-        ARGUMENTS["ints_rows"],
-        ARGUMENTS["ints_rows"],
-        ARGUMENTS["floats_rows"],
-        ARGUMENTS["longs"],
-        types.Array(types.float64, 1, "C"),
-        ARGUMENTS["ids"],
-        ARGUMENTS["floats"],
-        ARGUMENTS["lists"],
-        ARGUMENTS["floats_rows"],
-        ARGUMENTS["ints_rows"],
-        ARGUMENTS["longs"],
-        ARGUMENTS["longs"],
-        ARGUMENTS["floats"],
-        ARGUMENTS["floats"],
-        ARGUMENTS["floats"],
-        ARGUMENTS["cache"],
-        types.int64,
-        types.int64,
-        types.int64,
-        types.int64,
-        types.float64,
-        types.float64,
-    ),
+register_named_tuple(
+    "tree",
     Tree,
+    states="states",
+    slot="ints_rows",
+    node="ints_rows",
+    stat="floats_rows",
+    keys="longs",
+    rest=types.Array(types.float64, 1, "C"),
+    choice_ids="ids",
+    choice_scores="floats",
+    root_ids="lists",
+    root_priors="floats_rows",
+    schedule="ints_rows",
+    seeds="longs",
+    counters="longs",
+    logits="floats",
+    priors="floats",
+    scores="floats",
+    cache="cache",
+    nodes="int",
+    choices="int",
+    kept_max="int",
+    leaves_max="int",
+    visit_weight="float",
+    value_weight="float",
 )
 
 
 @kernel
-def root_index(t: Tree, slot: int) -> int:
+def root_index(trees: Tree, slot: int) -> int:
     """Row of a slot's root."""
-    return slot * t.nodes
+    return slot * trees.nodes
 
 
 @kernel
-def simulations_started(t: Tree, slot: int) -> int:
-    """Simulations that are done or wait for an evaluation; the root must have its own."""
-    return t.slot[slot][DONE] + t.slot[slot][WAITING]
+def simulations_started(trees: Tree, slot: int) -> int:
+    """Count the simulations that are done or wait for an evaluation. The root must have been evaluated."""
+    return trees.slot[slot][DONE] + trees.slot[slot][WAITING]
 
 
 @kernel
-def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
+def add_node(geometry: Table, trees: Tree, slot: int, node: int, count: int) -> None:
     """Create `node`, whose state is written already and has `count` legal decisions."""
-    s = t.states[node]
-    t.keys[node] = state_hash(g, s)
-    row = t.node[node]
+    state = trees.states[node]
+    trees.keys[node] = state_hash(geometry, state)
+    row = trees.node[node]
     row[COUNT] = count
-    row[AGENT] = s[at.AGENT + s[at.PLAYER]] - 1
+    row[AGENT] = state[at.AGENT + state[at.PLAYER]] - 1
     row[FIRST] = 0
     row[KEPT] = 0
     row[EXPANDED] = 0
@@ -144,57 +144,59 @@ def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
     row[VISITS] = 0
     row[STARTED] = 1
     for agent in range(AGENTS_MAX):
-        t.stat[node][VALUE_SUM + agent] = 0.0
-    t.slot[slot][NODES] += 1
+        trees.stat[node][VALUE_SUM + agent] = 0.0
+    trees.slot[slot][NODES] += 1
 
 
 @kernel
-def link_child(t: Tree, root: int, parent: int, node: int, decision: int) -> None:
+def link_child(trees: Tree, root: int, parent: int, node: int, decision: int) -> None:
     """Make `node` the child that a decision of `parent` leads to; children are in the order of their decisions."""
-    row = t.node[node]
+    row = trees.node[node]
     row[PARENT] = parent - root
     row[DECISION] = decision
-    t.node[parent][EXPANDED] += 1
-    after = t.node[parent][CHILD]
-    if after == at.NONE or t.node[root + after][DECISION] > decision:
-        t.node[parent][CHILD] = node - root
+    trees.node[parent][EXPANDED] += 1
+
+    # Insert the node into the sorted list of its siblings.
+    next_sibling = trees.node[parent][CHILD]
+    if next_sibling == at.NONE or trees.node[root + next_sibling][DECISION] > decision:
+        trees.node[parent][CHILD] = node - root
     else:
-        before = after
-        after = t.node[root + before][NEXT]
-        while after != at.NONE and t.node[root + after][DECISION] < decision:
-            before = after
-            after = t.node[root + before][NEXT]
-        t.node[root + before][NEXT] = node - root
-    row[NEXT] = after
+        previous_sibling = next_sibling
+        next_sibling = trees.node[root + previous_sibling][NEXT]
+        while next_sibling != at.NONE and trees.node[root + next_sibling][DECISION] < decision:
+            previous_sibling = next_sibling
+            next_sibling = trees.node[root + previous_sibling][NEXT]
+        trees.node[root + previous_sibling][NEXT] = node - root
+    row[NEXT] = next_sibling
 
 
 @kernel
-def set_terminal_value(t: Tree, node: int) -> None:
-    """The value of a finished game: 1 for the agent that won."""
-    s = t.states[node]
+def set_terminal_value(trees: Tree, node: int) -> None:
+    """Set the value of a finished game: 1 for the agent that won, and 0 for the others."""
+    state = trees.states[node]
     for agent in range(AGENTS_MAX):
-        t.stat[node][VALUE + agent] = 0.0
-    t.stat[node][VALUE + s[at.AGENT + s[at.WINNER]] - 1] = 1.0
+        trees.stat[node][VALUE + agent] = 0.0
+    trees.stat[node][VALUE + state[at.AGENT + state[at.WINNER]] - 1] = 1.0
 
 
 @kernel
-def set_node_value(t: Tree, node: int, values: Floats) -> None:
+def set_node_value(trees: Tree, node: int, values: Floats) -> None:
     """Write the evaluator's values, which are given by seat, seat 1 first."""
-    s = t.states[node]
+    state = trees.states[node]
     for agent in range(AGENTS_MAX):
-        t.stat[node][VALUE + agent] = 0.0
-    for seat in range(1, s[at.SEATS] + 1):
-        t.stat[node][VALUE + s[at.AGENT + seat] - 1] = values[seat - 1]
+        trees.stat[node][VALUE + agent] = 0.0
+    for seat in range(1, state[at.SEATS] + 1):
+        trees.stat[node][VALUE + state[at.AGENT + seat] - 1] = values[seat - 1]
 
 
 @kernel
-def back_up_value(t: Tree, slot: int, leaf: int) -> None:
+def back_up_value(trees: Tree, slot: int, leaf: int) -> None:
     """Add the value of `leaf` to it and every node above it but the root, and count the simulation."""
-    root = root_index(t, slot)
+    root = root_index(trees, slot)
     node = leaf
     while node != root:
-        t.node[node][VISITS] += 1
+        trees.node[node][VISITS] += 1
         for agent in range(AGENTS_MAX):
-            t.stat[node][VALUE_SUM + agent] += t.stat[leaf][VALUE + agent]
-        node = root + t.node[node][PARENT]
-    t.slot[slot][DONE] += 1
+            trees.stat[node][VALUE_SUM + agent] += trees.stat[leaf][VALUE + agent]
+        node = root + trees.node[node][PARENT]
+    trees.slot[slot][DONE] += 1

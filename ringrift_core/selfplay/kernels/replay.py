@@ -11,7 +11,7 @@ from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
 from ringrift_core.game.rules.victory import seat_rank
 
-FULL_FLAG = 1
+FULL_FLAG = 1  # marks a choice that has a policy target, and so becomes a sample
 
 # problems
 NO_PROBLEM = 0
@@ -43,21 +43,21 @@ def binary_search_contains(ids: Words, count: int, action: int) -> bool:
 
 
 @kernel
-def write_ending(g: Table, s: Words, ending: Words) -> None:
+def write_ending(geometry: Table, state: Words, ending: Words) -> None:
     """Write hash, winning agent, reason, plies and the ranks by agent."""
-    ending[HASH] = state_hash(g, s)
-    ending[WINNER] = s[at.AGENT + s[at.WINNER]]
-    ending[REASON] = s[at.REASON]
-    ending[PLIES] = s[at.PLY]
-    for seat in range(1, s[at.SEATS] + 1):
-        ending[RANKS + s[at.AGENT + seat] - 1] = seat_rank(s, seat)
+    ending[HASH] = state_hash(geometry, state)
+    ending[WINNER] = state[at.AGENT + state[at.WINNER]]
+    ending[REASON] = state[at.REASON]
+    ending[PLIES] = state[at.PLY]
+    for seat in range(1, state[at.SEATS] + 1):
+        ending[RANKS + state[at.AGENT + seat] - 1] = seat_rank(state, seat)
 
 
 @entry("g s s ids ids flags longs ids longs longs states states ids longs_rows longs_rows")
 def replay_games(
-    g: Table,
+    geometry: Table,
     start: Words,
-    w: Words,
+    scratch: Words,
     out: Words,
     choices: Words,
     flags: Words,
@@ -77,42 +77,44 @@ def replay_games(
     legal[id_offsets[row] : id_offsets[row + 1]]; problems[i] is the problem and the number of its choice.
     """
     for i in range(len(offsets) - 1):
-        s = finals[i]
+        state = finals[i]
         for k in range(len(start)):
-            s[k] = start[k]
+            state[k] = start[k]
+
         row = row_offsets[i]
         problem = NO_PROBLEM
-        where = offsets[i]
-        while problem == NO_PROBLEM and where < offsets[i + 1]:
-            count = play_forced_decisions(g, s, w, out)
-            action = choices[where]
+        choice_index = offsets[i]
+        while problem == NO_PROBLEM and choice_index < offsets[i + 1]:
+            count = play_forced_decisions(geometry, state, scratch, out)
+            action = choices[choice_index]
             if count == 0:
                 problem = ENDED_EARLY
             elif not binary_search_contains(out, count, action):
                 problem = ILLEGAL
-            elif flags[where] & FULL_FLAG:
+            elif flags[choice_index] & FULL_FLAG:
                 if policy_counts[row] == count:
-                    for k in range(len(s)):
-                        rows[row][k] = s[k]
+                    for k in range(len(state)):
+                        rows[row][k] = state[k]
                     for k in range(count):
                         legal[id_offsets[row] + k] = out[k]
                     row += 1
                 else:
                     problem = WRONG_LENGTH
             if problem == NO_PROBLEM:
-                apply_action(g, s, w, out, action)
-                where += 1
-        if problem == NO_PROBLEM and play_forced_decisions(g, s, w, out) != 0:
+                apply_action(geometry, state, scratch, out, action)
+                choice_index += 1
+
+        if problem == NO_PROBLEM and play_forced_decisions(geometry, state, scratch, out) != 0:
             problem = UNFINISHED
         if problem == NO_PROBLEM:
-            write_ending(g, s, endings[i])
+            write_ending(geometry, state, endings[i])
         problems[i][0] = problem
-        problems[i][1] = where - offsets[i]
+        problems[i][1] = choice_index - offsets[i]
 
 
 @entry("g states bytes states")
-def observe_samples(g: Table, rows: Rows, cells: Rows, values: Rows) -> None:
+def observe_samples(geometry: Table, rows: Rows, cells: Rows, values: Rows) -> None:
     """Write the cell fields and the global fields of each state, as GameBatch.observe does."""
     for i in range(len(rows)):
-        observe_cells(g, rows[i], cells[i])
+        observe_cells(geometry, rows[i], cells[i])
         observe_globals(rows[i], values[i])

@@ -25,7 +25,7 @@ MOBILITY = 3
 SIGHT = 4
 LINE = 5
 REGION = 6
-# ---- flags; those of THREAT and LINE are shifted left by the side ----
+# ---- flags of LANDING: what a move or capture to this cell does ----
 REACHED = 1
 TAKES_FOREIGN = 2
 TAKES_OWN = 4
@@ -33,25 +33,30 @@ FLIPS = 8
 COLLAPSES = 16
 PASSES_TWO = 32
 CAPTURES_NEXT = 64
+# ---- flags of THREAT, shifted left by the attacking side ----
 ATTACKED = 1
 ATTACKED_BY_PLACING = 4
-LAUNCH = 16
+LAUNCH = 16  # a stack placed on this cell could capture
+# ---- flags of MOBILITY ----
 STUCK = 1
 CRAMPED = 2
 CAN_CAPTURE = 4
-CAN_SCORE = 8
-CAN_BE_COVERED = 16
+CAN_SCORE = 8  # the stack can land on a marker
+CAN_BE_COVERED = 16  # the stack could still move with another colour's ring on top
+# ---- flags of SIGHT: what some ray from this cell passes ----
 OWN_MARKER = 1
 OWN_MARKERS = 2
 FOREIGN_MARKER = 4
 FOREIGN_MARKERS = 8
 THREE_FREE = 16
 FIVE_FREE = 32
-COMPLETES = 1
-PREPARES = 4
-ENCLOSED = 1
+# ---- flags of LINE, shifted left by the side ----
+COMPLETES = 1  # a marker here completes a line
+PREPARES = 4  # a marker here leaves a line at most one short
+# ---- flags of REGION ----
+ENCLOSED = 1  # the cell's region has at most half of the open cells
 CLAIMABLE = 2
-CUT = 4
+CUT = 4  # a marker here splits the region; the next flags describe the pieces
 CUT_CLAIMABLE = 8
 CUT_LARGE = 16
 CUT_RINGS = 32
