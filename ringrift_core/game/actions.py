@@ -82,7 +82,7 @@ class ActionTable:
         self._ray_number = {pair: i for i, pair in enumerate(self._rays)}
 
     def validate_id(self, action_id: int) -> int:
-        """Convert an id to a plain int; RulesError when it is not an integer or outside the table."""
+        """Convert an id to a plain int. Raises RulesError if it is not an integer or is outside the table."""
         try:
             number = index(action_id)
         except TypeError:
@@ -100,7 +100,7 @@ class ActionTable:
         return self._rays[action_id - self.first[ActionKind.RAY]]
 
     def find_ray_id(self, source: int, landing: int) -> int | None:
-        """RAY id of a pair of cells, None when no ray joins them."""
+        """Return the RAY id that leads from `source` to `landing`, or None if no ray joins them."""
         ray = self._ray_number.get((source, landing))
         return None if ray is None else self.first[ActionKind.RAY] + ray
 
@@ -110,35 +110,36 @@ class ActionTable:
         return self._ray_to[self._ray_begin[ray] : ray]
 
     def decode(self, action_id: int) -> GameAction:
-        """Action of an id; RulesError when it is outside the table."""
+        """Return the action of an id. Raises RulesError if the id is outside the table."""
         action_id = self.validate_id(action_id)
         kind = self.kind(action_id)
-        rest = action_id - self.first[kind]
+        block_index = action_id - self.first[kind]
         if kind is ActionKind.RAY:
-            return GameAction(kind, *self._rays[rest])
+            return GameAction(kind, *self._rays[block_index])
         if kind is ActionKind.SPECIAL:
-            return GameAction(kind, -1, rest)
-        cell, number = divmod(rest, self._per_cell[kind])
+            return GameAction(kind, -1, block_index)
+        cell, number = divmod(block_index, self._per_cell[kind])
         return GameAction(kind, cell, number + 1 if kind is ActionKind.PLACE else number)
 
     def encode(self, action: GameAction) -> int:
-        """Id of an action; RulesError when the table does not have it."""
+        """Return the id of an action. Raises RulesError if the table does not have the action."""
         kind = action.kind
         cell = action.cell
         number = action.number
         if kind is ActionKind.RAY:
             if (cell, number) not in self._ray_number:
                 raise RulesError(f"no ray leads from cell {cell} to cell {number}: they are not in a straight line")
-            rest = self._ray_number[cell, number]
+            block_index = self._ray_number[cell, number]
         elif kind is ActionKind.SPECIAL:
-            rest = number
+            block_index = number
         else:
             per_cell = self._per_cell[kind]
             offset = number - 1 if kind is ActionKind.PLACE else number
             if not 0 <= offset < per_cell:
                 raise RulesError(f"no {kind} action has number {number}")
-            rest = cell * per_cell + offset
-        action_id = self.first[kind] + rest
-        if rest < 0 or action_id >= self.size or self.kind(action_id) is not kind:
+            block_index = cell * per_cell + offset
+
+        action_id = self.first[kind] + block_index
+        if block_index < 0 or action_id >= self.size or self.kind(action_id) is not kind:
             raise RulesError(f"this board has no {kind} action ({cell}, {number})")
         return action_id

@@ -79,18 +79,18 @@ def lock_and_limit_threads(games: int | None = None) -> Iterator[None]:
     aborts the process when two threads run parallel kernels at the same time.
     """
     with PARALLEL_KERNEL_LOCK:
-        allowed = numba.get_num_threads()
-        threads = min(allowed, _cached_usable_cores())
+        numba_threads = numba.get_num_threads()
+        threads = min(numba_threads, _cached_usable_cores())
         if games is not None:
             threads = max(1, min(threads, games // GAMES_PER_THREAD))
-        if threads == allowed:
+        if threads == numba_threads:
             yield
             return
         numba.set_num_threads(threads)
         try:
             yield
         finally:
-            numba.set_num_threads(allowed)
+            numba.set_num_threads(numba_threads)
 
 
 class GameBatch:
@@ -119,12 +119,12 @@ class GameBatch:
 
     @classmethod
     def start(cls, game: str | ConfigKey, count: int, *, swap: bool | None = None) -> "GameBatch":
-        """`count` new games of a config key such as "hex8_2p"."""
+        """Start `count` new games of a config key such as "hex8_2p"."""
         return cls.of(Game.start(game, swap=swap), count)
 
     @classmethod
     def of(cls, game: Game, count: int = 1) -> "GameBatch":
-        """`count` copies of the state of one game."""
+        """Create a batch with `count` copies of one game's position."""
         if type(count) is not int or count < 1:
             raise RulesError(f"a batch needs at least one game, not {count!r}")
         return cls(game.board, game.variant, np.tile(game.row, (count, 1)))
@@ -133,7 +133,7 @@ class GameBatch:
         return len(self._states)
 
     def __copy__(self) -> "GameBatch":
-        """Independent games in the same positions."""
+        """Return independent games in the same positions."""
         return deepcopy(self)
 
     # ---- state ----
@@ -178,8 +178,8 @@ class GameBatch:
 
     def deciding_agents(self, rows: GameIndices = None) -> Int16Array:
         """The agent in the seat to move, from 1, [k]."""
-        which = _game_indices(len(self), rows)
-        agents: Int16Array = self._states[which, at.AGENT + self._states[which, at.PLAYER]]
+        indices = _game_indices(len(self), rows)
+        agents: Int16Array = self._states[indices, at.AGENT + self._states[indices, at.PLAYER]]
         return agents
 
     def reasons(self) -> list[str]:
@@ -188,18 +188,18 @@ class GameBatch:
 
     def ranks(self, rows: GameIndices = None) -> IntArray:
         """Competition ranks 1..n of the seats, [k, players]."""
-        which = self._require_unique_indices(rows)
-        ranks = np.zeros((len(which), self.variant.players), np.int64)
-        with lock_and_limit_threads(len(which)):
-            batch_ops.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(which), jit.as_kernel_arg(ranks))
+        indices = self._require_unique_indices(rows)
+        ranks = np.zeros((len(indices), self.variant.players), np.int64)
+        with lock_and_limit_threads(len(indices)):
+            batch_ops.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(indices), jit.as_kernel_arg(ranks))
         return ranks
 
     def hashes(self, rows: GameIndices = None) -> IntArray:
         """State hash of each game, [k]."""
-        which = self._require_unique_indices(rows)
-        hashes = np.zeros(len(which), np.int64)
-        with lock_and_limit_threads(len(which)):
-            batch_ops.hash_many(*self._kernel_args(which), jit.as_kernel_arg(hashes))
+        indices = self._require_unique_indices(rows)
+        hashes = np.zeros(len(indices), np.int64)
+        with lock_and_limit_threads(len(indices)):
+            batch_ops.hash_many(*self._kernel_args(indices), jit.as_kernel_arg(hashes))
         return hashes
 
     def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
@@ -207,63 +207,70 @@ class GameBatch:
 
         Seats are relative to the mover; counts are clipped at 127. nn/input_features.py turns them into planes.
         """
-        which = self._require_unique_indices(rows)
-        cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
-        values = np.zeros((len(which), len(self.GLOBAL_FIELDS)), np.int16)
-        with lock_and_limit_threads(len(which)):
-            batch_ops.observe_many(*self._kernel_args(which), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
-        return cells.reshape(len(which), len(self.CELL_FIELDS), self.board.cell_count), values
+        indices = self._require_unique_indices(rows)
+        cells = np.zeros((len(indices), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
+        values = np.zeros((len(indices), len(self.GLOBAL_FIELDS)), np.int16)
+        with lock_and_limit_threads(len(indices)):
+            batch_ops.observe_many(*self._kernel_args(indices), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
+        return cells.reshape(len(indices), len(self.CELL_FIELDS), self.board.cell_count), values
 
     # ---- legal decisions and play ----
 
     def legal(self, rows: GameIndices = None) -> RaggedIds:
         """Legal decisions of each game, ascending; an empty list when it is over."""
-        which = self._require_unique_indices(rows)
-        self._fill_legal_cache(which)
-        return self._gather_ragged(self._lists, which, self._counts[which])
+        indices = self._require_unique_indices(rows)
+        self._fill_legal_cache(indices)
+        return self._gather_ragged(self._lists, indices, self._counts[indices])
 
     def apply(self, actions: npt.ArrayLike, rows: GameIndices = None) -> None:
         """Play one decision per game, [k]; if any of them is illegal, raise RulesError and play none."""
-        which = self._require_unique_indices(rows)
-        chosen = _to_int64_array("decisions", actions)
-        if chosen.shape != which.shape:
+        indices = self._require_unique_indices(rows)
+        decisions = _to_int64_array("decisions", actions)
+        if decisions.shape != indices.shape:
             raise RulesError(
-                f"expected one decision for each of the {len(which)} games, not an array of shape {chosen.shape}"
+                f"expected one decision for each of the {len(indices)} games, not an array of shape {decisions.shape}"
             )
-        self._fill_legal_cache(which)
-        arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
-        with lock_and_limit_threads(len(which)):
-            bad = batch_ops.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
-        if bad != at.NONE:
-            listed = self.legal(which[bad : bad + 1])[0]
-            legal = f"there are {len(listed)} legal decisions, such as {listed[:8].tolist()}"
-            reason = legal if len(listed) else "the game is over"
-            raise RulesError(f"game {which[bad]}: decision {chosen[bad]} is not legal; {reason}")
-        self._counts[which] = -1
+
+        self._fill_legal_cache(indices)
+        arrays = (self._scratch, self._out, decisions, self._lists, self._counts)
+        with lock_and_limit_threads(len(indices)):
+            illegal_index = batch_ops.apply_many(
+                *self._kernel_args(indices), *(jit.as_kernel_arg(array) for array in arrays)
+            )
+        if illegal_index != at.NONE:
+            legal_ids = self.legal(indices[illegal_index : illegal_index + 1])[0]
+            examples = f"there are {len(legal_ids)} legal decisions, such as {legal_ids[:8].tolist()}"
+            reason = examples if len(legal_ids) else "the game is over"
+            raise RulesError(
+                f"game {indices[illegal_index]}: decision {decisions[illegal_index]} is not legal; {reason}"
+            )
+        self._counts[indices] = -1
 
     def advance(self, rows: GameIndices = None) -> RaggedIds:
         """Play forced decisions in each game up to its next real choice or end; return the ids played."""
-        which = self._require_unique_indices(rows)
-        forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
-        played = np.zeros(len(which), np.int64)
+        indices = self._require_unique_indices(rows)
+        forced: Uint16Array = np.zeros((len(indices), FORCED_PER_CALL), np.uint16)
+        played = np.zeros(len(indices), np.int64)
         arrays = (self._scratch, self._lists, self._counts, forced, played)
-        with lock_and_limit_threads(len(which)):
-            batch_ops.advance_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
-        ragged = self._gather_ragged(forced, np.arange(len(which)), played)
+        with lock_and_limit_threads(len(indices)):
+            batch_ops.advance_many(*self._kernel_args(indices), *(jit.as_kernel_arg(array) for array in arrays))
+        ragged = self._gather_ragged(forced, np.arange(len(indices)), played)
+
+        # Games that have filled their row of `forced` may have more forced decisions.
         unfinished = np.flatnonzero(played == FORCED_PER_CALL)
         if not len(unfinished):
             return ragged
-        rest = self.advance(which[unfinished])
-        parts: list[Uint16Array] = [ragged[i] for i in range(len(which))]
+        later_ids = self.advance(indices[unfinished])
+        parts: list[Uint16Array] = [ragged[i] for i in range(len(indices))]
         for i, index in enumerate(unfinished):
-            parts[index] = np.concatenate([parts[index], rest[i]])
+            parts[index] = np.concatenate([parts[index], later_ids[i]])
         lengths = np.array([len(part) for part in parts], np.int64)
         return RaggedIds(np.concatenate(parts), np.concatenate([[0], np.cumsum(lengths)]))
 
     def play_random(self, seeds: npt.ArrayLike, plies: int = 30_000) -> IntArray:
         """Continue every game with uniformly random decisions until it ends or has `plies` plies, on all threads.
 
-        `seeds` [batch], 1 .. 2^31 - 2, one random generator per game; returns the final states of the generators.
+        `seeds` [batch] seeds one generator per game, with 1 .. 2^31 - 2. Returns the generators' final states.
         """
         values = _to_int64_array("seeds", seeds).copy()
         if values.shape != (len(self),) or values.min() < 1 or values.max() >= LEHMER_MODULUS:
@@ -280,28 +287,28 @@ class GameBatch:
     # ---- copies ----
 
     def copy(self, rows: GameIndices = None) -> "GameBatch":
-        """A new batch with copies of the selected games; here `rows` may contain a game more than once."""
-        which = _game_indices(len(self), rows)
-        return GameBatch(self.board, self.variant, self._states[which])
+        """Copy the selected games into a new batch. Here `rows` may contain a game more than once."""
+        indices = _game_indices(len(self), rows)
+        return GameBatch(self.board, self.variant, self._states[indices])
 
     def assign(self, rows: GameIndices, other: "GameBatch", other_rows: GameIndices = None) -> None:
         """Overwrite games of this batch with copies of games of another batch of the same configuration."""
         if (other.board, other.variant) != (self.board, self.variant):
             raise RulesError("this batch cannot hold games of another configuration")
-        to = self._require_unique_indices(rows)
+        targets = self._require_unique_indices(rows)
         source = _game_indices(len(other), other_rows)
-        if len(to) != len(source):
-            raise RulesError(f"{len(source)} games cannot overwrite {len(to)}")
-        self._states[to] = other.states[source]
-        self._counts[to] = -1
+        if len(targets) != len(source):
+            raise RulesError(f"{len(source)} games cannot overwrite {len(targets)}")
+        self._states[targets] = other.states[source]
+        self._counts[targets] = -1
 
     def mapped(self, symmetries: npt.ArrayLike, rows: GameIndices = None) -> "GameBatch":
-        """The images of the games under board symmetries, [k] indices into Board.symmetries."""
-        which = self._require_unique_indices(rows)
-        images = np.zeros((len(which), self._states.shape[1]), np.int16)
-        with lock_and_limit_threads(len(which)):
-            numbers = self._validate_symmetries(symmetries, which)
-            batch_ops.map_states(*self._kernel_args(which), jit.as_kernel_arg(numbers), jit.as_kernel_arg(images))
+        """Return the images of the games under `symmetries`, which has one index into Board.symmetries per game."""
+        indices = self._require_unique_indices(rows)
+        images = np.zeros((len(indices), self._states.shape[1]), np.int16)
+        with lock_and_limit_threads(len(indices)):
+            numbers = self._validate_symmetries(symmetries, indices)
+            batch_ops.map_states(*self._kernel_args(indices), jit.as_kernel_arg(numbers), jit.as_kernel_arg(images))
         return GameBatch(self.board, self.variant, images)
 
     def map_ids(self, symmetries: npt.ArrayLike, lists: RaggedIds, rows: GameIndices = None) -> Uint16Array:
@@ -309,70 +316,70 @@ class GameBatch:
 
         Returns one id per id of `lists`, in the same order, so the result for an ascending list may not be ascending.
         """
-        which = self._require_unique_indices(rows)
-        if len(lists) != len(which) or not lists.is_valid():
+        indices = self._require_unique_indices(rows)
+        if len(lists) != len(indices) or not lists.is_valid():
             raise RulesError(
-                f"expected one list of ids for each of the {len(which)} games, as returned by `legal(rows)`"
+                f"expected one list of ids for each of the {len(indices)} games, as returned by `legal(rows)`"
             )
         ids = lists.ids.copy()
-        with lock_and_limit_threads(len(which)):
-            arrays = (self._validate_symmetries(symmetries, which), self._scratch, lists.offsets, ids)
-            batch_ops.map_actions(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
+        with lock_and_limit_threads(len(indices)):
+            arrays = (self._validate_symmetries(symmetries, indices), self._scratch, lists.offsets, ids)
+            batch_ops.map_actions(*self._kernel_args(indices), *(jit.as_kernel_arg(array) for array in arrays))
         return ids
 
     # ---- arguments ----
 
     def _require_unique_indices(self, rows: GameIndices) -> IntArray:
-        which = _game_indices(len(self), rows)
-        if rows is not None and len(set(which.tolist())) != len(which):
+        indices = _game_indices(len(self), rows)
+        if rows is not None and len(set(indices.tolist())) != len(indices):
             raise RulesError("each game may appear only once per call")
-        return which
+        return indices
 
-    def _validate_symmetries(self, symmetries: npt.ArrayLike, which: IntArray) -> IntArray:
+    def _validate_symmetries(self, symmetries: npt.ArrayLike, indices: IntArray) -> IntArray:
         numbers = _to_int64_array("symmetries", symmetries)
         count = len(self.board.symmetries)
-        if numbers.shape != which.shape or (len(numbers) and (numbers.min() < 0 or numbers.max() >= count)):
+        if numbers.shape != indices.shape or (len(numbers) and (numbers.min() < 0 or numbers.max() >= count)):
             raise RulesError(f"each game needs one symmetry, 0..{count - 1}")
         return numbers
 
-    def _kernel_args(self, which: IntArray) -> tuple[jit.Table, jit.Rows, jit.Words]:
-        return jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(self._states), jit.as_kernel_arg(which)
+    def _kernel_args(self, indices: IntArray) -> tuple[jit.Table, jit.Rows, jit.Words]:
+        return jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(self._states), jit.as_kernel_arg(indices)
 
-    def _fill_legal_cache(self, which: IntArray) -> None:
-        unknown = which[self._counts[which] < 0]
-        if len(unknown):
+    def _fill_legal_cache(self, indices: IntArray) -> None:
+        uncached = indices[self._counts[indices] < 0]
+        if len(uncached):
             arrays = (self._scratch, self._lists, self._counts)
-            with lock_and_limit_threads(len(unknown)):
-                batch_ops.legal_many(*self._kernel_args(unknown), *(jit.as_kernel_arg(array) for array in arrays))
+            with lock_and_limit_threads(len(uncached)):
+                batch_ops.legal_many(*self._kernel_args(uncached), *(jit.as_kernel_arg(array) for array in arrays))
 
     @staticmethod
-    def _gather_ragged(lists: Uint16Array, which: IntArray, counts: IntArray) -> RaggedIds:
-        offsets = np.zeros(len(which) + 1, np.int64)
+    def _gather_ragged(lists: Uint16Array, indices: IntArray, counts: IntArray) -> RaggedIds:
+        offsets = np.zeros(len(indices) + 1, np.int64)
         np.cumsum(counts, out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        with lock_and_limit_threads(len(which)):
-            batch_ops.gather_many(*(jit.as_kernel_arg(array) for array in (lists, which, offsets, ids)))
+        with lock_and_limit_threads(len(indices)):
+            batch_ops.gather_many(*(jit.as_kernel_arg(array) for array in (lists, indices, offsets, ids)))
         return RaggedIds(ids, offsets)
 
 
-def _to_int64_array(what: str, values: npt.ArrayLike) -> IntArray:
-    """Convert an argument to an int64 array; RulesError when it holds anything but integers that fit."""
+def _to_int64_array(argument_name: str, values: npt.ArrayLike) -> IntArray:
+    """Convert an argument to an int64 array. Raises RulesError if it holds anything but integers that fit."""
     try:
         array = np.asarray(values)
     except ValueError:
-        raise RulesError(f"{what} must be a list of integers") from None
+        raise RulesError(f"{argument_name} must be a list of integers") from None
     if array.size == 0:
         return np.zeros(array.shape, np.int64)
     if array.dtype.kind not in "iu" or (array.dtype == np.uint64 and array.max() > np.iinfo(np.int64).max):
-        raise RulesError(f"{what} must be integers, not {array.dtype}")
+        raise RulesError(f"{argument_name} must be integers, not {array.dtype}")
     return np.ascontiguousarray(array, np.int64)
 
 
 def _game_indices(games: int, rows: GameIndices) -> IntArray:
-    """Indices of the selected games as an array; RulesError if one is out of range."""
+    """Return the indices of the selected games as an array. Raises RulesError if one is out of range."""
     if rows is None:
         return np.arange(games)
-    which = _to_int64_array("rows", rows)
-    if which.ndim != 1 or (len(which) and (which.min() < 0 or which.max() >= games)):
+    indices = _to_int64_array("rows", rows)
+    if indices.ndim != 1 or (len(indices) and (indices.min() < 0 or indices.max() >= games)):
         raise RulesError(f"rows must be game indices, 0..{games - 1}")
-    return which
+    return indices

@@ -42,7 +42,7 @@ class Board:
 
     @staticmethod
     def of(board_type: str) -> "Board":
-        """The board of a type (square8, square19, hex8, hexagonal); RulesError for an unknown one."""
+        """Return the board square8, square19, hex8 or hexagonal. Raises RulesError for another type."""
         if board_type not in BOARD_TYPES:
             raise RulesError(f"unknown board type {board_type!r}; choose one of {', '.join(BOARD_TYPES)}")
         return _build_board(board_type)
@@ -69,7 +69,7 @@ class Board:
         return self.cell_count // players + 1
 
     def parse_cell(self, text: str) -> int:
-        """Number of the cell written "x,y"; RulesError when the board has no such cell."""
+        """Return the number of the cell written "x,y". Raises RulesError if the board has no such cell."""
         match = CELL.fullmatch(str(text))
         if match is None:
             raise RulesError(f"{text!r} is not a cell; use x,y, for example {self.cell_text[0]}")
@@ -79,11 +79,11 @@ class Board:
         return self.index[cell]
 
     def encode(self, action: GameAction) -> int:
-        """Id of an action; RulesError when the table has none for it."""
+        """Return the id of an action. Raises RulesError if the board does not have the action."""
         return self.actions.encode(action)
 
     def decode(self, action_id: int) -> GameAction:
-        """Action of an id; RulesError when it is outside the table."""
+        """Return the action of an id. Raises RulesError if the id is outside the table."""
         return self.actions.decode(action_id)
 
 
@@ -94,14 +94,18 @@ def _build_board(board_type: str) -> Board:
     index = {cell: i for i, cell in enumerate(cells)}
     dirs = geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_DIRS
     axes = geo.HEX_AXES if shape.hexagonal else geo.SQUARE_AXES
-    rays = geo.build_ray_table(cells, index, dirs)
+    ray_start, ray_to, ray_from, ray_direction = geo.build_ray_table(cells, index, dirs)
     sides = geo.build_neighbour_table(cells, index, geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_SIDES)
     axis_next = geo.build_neighbour_table(cells, index, axes)
     axis_prev = geo.build_neighbour_table(cells, index, tuple((-x, -y) for x, y in axes))
     matrices = geo.symmetry_matrices(shape)
     symmetries = geo.cell_permutations(shape, cells, index, matrices)
+
     tables = {
-        **dict(zip((at.RAY_START, at.RAY_TO, at.RAY_FROM, at.RAY_DIR), rays, strict=True)),
+        at.RAY_START: ray_start,
+        at.RAY_TO: ray_to,
+        at.RAY_FROM: ray_from,
+        at.RAY_DIR: ray_direction,
         at.SIDE: sides,
         at.KING: geo.build_neighbour_table(cells, index, geo.SQUARE_DIRS),
         at.AXIS_NEXT: axis_next,
@@ -110,7 +114,7 @@ def _build_board(board_type: str) -> Board:
         at.SYM_DIR: geo.direction_symmetries(matrices, dirs, signed=True),
         at.SYM_AXIS: geo.direction_symmetries(matrices, axes, signed=False),
     }
-    blocks = geo.action_id_offsets(len(cells), len(axes), len(rays[1]))
+    blocks = geo.action_id_offsets(len(cells), len(axes), len(ray_to))
     sizes = {
         at.CELLS: len(cells),
         at.DIRS: len(dirs),
@@ -121,11 +125,25 @@ def _build_board(board_type: str) -> Board:
         at.SYMMETRIES: len(matrices),
         **blocks,
     }
-    arrays = (*rays, sides, axis_next, symmetries)
-    for array in arrays:
+
+    for array in tables.values():
         array.flags.writeable = False
-    exact = geo.symmetries_preserving_steps(matrices, geo.SQUARE_DIRS if shape.border_grows else dirs)
-    table = ActionTable(blocks, len(axes), rays[0], rays[2], rays[1])
-    text = tuple(f"{x},{y}" for x, y in cells)
-    flat = geo.pack_kernel_tables(sizes, tables)
-    return Board(board_type, shape, cells, index, dirs, axes, *arrays, exact, table, flat, text)
+    return Board(
+        board_type=board_type,
+        shape=shape,
+        cells=cells,
+        index=index,
+        directions=dirs,
+        axes=axes,
+        ray_start=ray_start,
+        ray_to=ray_to,
+        ray_from=ray_from,
+        ray_direction=ray_direction,
+        neighbours=sides,
+        axis_next=axis_next,
+        symmetries=symmetries,
+        exact_symmetries=geo.symmetries_preserving_steps(matrices, geo.SQUARE_DIRS if shape.border_grows else dirs),
+        actions=ActionTable(blocks, len(axes), ray_start, ray_from, ray_to),
+        flat=geo.pack_kernel_tables(sizes, tables),
+        cell_text=tuple(f"{x},{y}" for x, y in cells),
+    )

@@ -23,7 +23,7 @@ class ConfigKey:
 
     @staticmethod
     def parse(text: str) -> "ConfigKey":
-        """Parse a key such as hex8_2p; RulesError lists the valid keys."""
+        """Parse a key such as hex8_2p. Raises a RulesError that lists the valid keys for any other text."""
         for key in CONFIG_KEYS:
             if text == str(key):
                 return key

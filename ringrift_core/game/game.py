@@ -19,7 +19,8 @@ from ringrift_core.game.text_board import render_text_board
 from ringrift_core.game.typed_plies import normalise_ply
 from ringrift_core.game.views import GameOutcome, GameView
 
-SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
+SHORT_PLY_CHARS = 32  # no placement, move or capture has a longer text
+SHOWN_IDS_MAX = 12  # legal ids listed in an error message
 
 
 class Game:
@@ -42,7 +43,7 @@ class Game:
         self._pending_ids: Ids = ()  # decisions of the unfinished ply
 
     def __copy__(self) -> Self:
-        """An independent game with the same history."""
+        """Return an independent game with the same history."""
         other = object.__new__(type(self))
         vars(other).update(vars(self), _position=copy(self._position), _record=list(self._record))
         return other
@@ -52,10 +53,10 @@ class Game:
         """Start a game of a config key such as "hex8_2p"; by default, games of two players have the swap option."""
         key = game if isinstance(game, ConfigKey) else ConfigKey.parse(game)
         board = Board.of(key.board_type)
-        offered = key.players == 2 if swap is None else swap
-        if offered and key.players != 2:
+        has_swap = key.players == 2 if swap is None else swap
+        if has_swap and key.players != 2:
             raise RulesError("the swap option exists only in two-player games (R180)")
-        return cls._start_from_state(board, GameVariant(key.players, board.line_length(key.players), offered), None)
+        return cls._start_from_state(board, GameVariant(key.players, board.line_length(key.players), has_swap), None)
 
     @classmethod
     def from_state(cls, game: str | ConfigKey, state: dict[str, Any]) -> "Game":
@@ -72,9 +73,10 @@ class Game:
 
     @classmethod
     def from_json(cls, record: GameRecord, *, plies: int | None = None) -> "Game":
-        """Replay the first `plies` plies of a record (docs/formats/game-record.md); None: all, then check its end.
+        """Replay a game record (docs/formats/game-record.md).
 
-        RulesError names the illegal ply or says what is wrong with the header or the end.
+        If `plies` is given, only that many plies are played. Otherwise the record's end is checked too. A RulesError
+        names the illegal ply, or says what is wrong with the header or the end.
         """
         header = parse_header(record)
         if header.start_state is None:
@@ -91,6 +93,7 @@ class Game:
                 f"invalid game record: the line length L is {header.line_length}, but in this game lines have "
                 f"{game.variant.line_length} markers (R120)"
             )
+
         for number, text in enumerate(extract_plies(record, plies), 1):
             try:
                 game.play(text)
@@ -106,13 +109,13 @@ class Game:
             return
         if not isinstance(end, dict):
             raise RulesError("invalid game record: 'end' must be a JSON object or null")
-        actual = {
+        actual_end = {
             "r": state_vector.END_REASONS[self._position.fields[at.REASON]] if self.over else "truncated",
             "w": self._position.fields[at.WINNER] or None,
             "n": len(self._record),
             "hash": f"{self.hash():016x}",
         }
-        for key, value in actual.items():
+        for key, value in actual_end.items():
             if key in end and coerce_int(end[key]) != value:
                 raise RulesError(
                     f"the game record has an inconsistent end: {key} is {end[key]!r}, but replaying the plies "
@@ -120,7 +123,7 @@ class Game:
                 )
 
     def to_json(self, game_id: str) -> GameRecord:
-        """The record of the game: header, plies, end (null while the game is active)."""
+        """Return the record of the game: header, plies and end. The end is null while the game is active."""
         header: GameRecord = {
             "record_version": RECORD_VERSION,
             "id": game_id,
@@ -235,7 +238,7 @@ class Game:
             ranks=[int(rank) for rank in ranks],
             agents=self.agent_of_seat,
             territory=seat_values(state, at.TERRITORY),
-            eliminated=[a + b for a, b in zip(seat_values(state, at.ELIMINATED), hands, strict=True)],
+            eliminated=[rings + hand for rings, hand in zip(seat_values(state, at.ELIMINATED), hands, strict=True)],
             markers=seat_values(state, at.MARKERS),
             out_turns=[None if turn == at.NONE else turn for turn in seat_values(state, at.OUT_TURN)],
         )
@@ -247,12 +250,14 @@ class Game:
         return self._position.legal_decisions()
 
     def legal(self) -> dict[str, Ids]:
-        """Text and ids of every legal ply; during an unfinished ply, only of the plies that complete it."""
+        """Return the ids of every legal ply by its text. An unfinished ply limits them to its completions."""
         if not self._pending_ids:
             return {format_ply(self._position, ids): ids for ids in iter_legal_plies(self._position)}
-        before = self._position_before_ply()
+        ply_start = self._position_before_ply()
         pending = self._pending_ids
-        return {format_ply(before, ids): ids for ids in iter_legal_plies(before) if ids[: len(pending)] == pending}
+        return {
+            format_ply(ply_start, ids): ids for ids in iter_legal_plies(ply_start) if ids[: len(pending)] == pending
+        }
 
     def legal_plies(self) -> list[str]:
         """Texts of the legal plies, sorted by code point."""
@@ -269,13 +274,14 @@ class Game:
             self.decide_legal(action_id)
 
     def ids_of(self, ply: str) -> Ids:
-        """The decisions that play a ply, or complete it if it is unfinished; errors as `play`."""
+        """Return the decisions that play a ply, or complete an unfinished one. Raises RulesError as `play` does."""
         text = str(ply)
         if (ids := self._parse_simple_ply(text)) is not None:
             return ids
         text = normalise_ply(text)
         if (ids := self._parse_simple_ply(text)) is not None:
             return ids
+
         legal = self.legal()
         ids = legal.get(text)
         if ids is None:
@@ -283,7 +289,7 @@ class Game:
         return ids[len(self._pending_ids) :]
 
     def decide(self, action_id: int) -> None:
-        """Play one decision by its id; RulesError if it is not legal."""
+        """Play one decision by its id. Raises RulesError if it is not legal."""
         number = self.board.actions.validate_id(action_id)
         legal = self._position.legal_decisions()
         if number not in legal:
@@ -294,11 +300,11 @@ class Game:
 
     def advance(self) -> list[int]:
         """Play forced decisions up to the next real choice or the end; return their ids."""
-        played = []
+        played_ids = []
         while len(legal := self._position.legal_decisions()) == 1:
             self.decide_legal(legal[0])
-            played.append(legal[0])
-        return played
+            played_ids.append(legal[0])
+        return played_ids
 
     def undo(self) -> None:
         """Take back the unfinished ply or, if there is none, the last complete one."""
@@ -325,10 +331,13 @@ class Game:
         self._position.apply(action_id)
 
     def _parse_simple_ply(self, text: str) -> Ids | None:
-        """The decision of a legal placement, move, capture or skip, found without writing out all legal plies."""
-        action_id = (
-            None if self._pending_ids or len(text) > SHORT_PLY_CHARS else parse_simple_action_id(self.board, text)
-        )
+        """Return the decision of a legal placement, move, capture or skip, and None for any other text.
+
+        This is a fast path that avoids formatting all legal plies.
+        """
+        if self._pending_ids or len(text) > SHORT_PLY_CHARS:
+            return None
+        action_id = parse_simple_action_id(self.board, text)
         position = self._position
         if (
             action_id is None
@@ -344,10 +353,19 @@ class Game:
     # ---- display ----
 
     def view(self) -> GameView:
-        """What a picture of the position shows."""
-        position = self.row, self.player, self.phase, self.turn, self.agent_of_seat
+        """Return a snapshot of everything needed to draw the position."""
         return GameView(
-            self.board, self.variant, self.config_key, *position, self.record, self.legal_decisions(), self.outcome
+            board=self.board,
+            variant=self.variant,
+            config_key=self.config_key,
+            row=self.row,
+            player=self.player,
+            phase=self.phase,
+            turn=self.turn,
+            agent_of_seat=self.agent_of_seat,
+            record=self.record,
+            legal_decisions=self.legal_decisions(),
+            outcome=self.outcome,
         )
 
     def text(self) -> str:
@@ -355,9 +373,9 @@ class Game:
         return render_text_board(self.view())
 
     def svg(self, *, targets: bool = True) -> str:
-        """A picture of the position with the last ply and, if `targets`, the legal targets."""
+        """Draw the position and the last ply as SVG. With `targets`, the legal targets are marked too."""
         return render_svg(self.view(), targets=targets)
 
 
 def _format_first_ids(ids: list[int]) -> str:
-    return ", ".join(map(str, ids[:12])) + (", ..." if len(ids) > 12 else "")
+    return ", ".join(map(str, ids[:SHOWN_IDS_MAX])) + (", ..." if len(ids) > SHOWN_IDS_MAX else "")

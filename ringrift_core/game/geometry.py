@@ -1,7 +1,7 @@
 """Computes the cells, rays, neighbours, axes and symmetries of each board type (R001, R020, R061).
 
 Plain numpy and Python, no kernels. board.py calls these functions once per process and board type;
-`pack_kernel_tables` packs the tables into the array `g` that the kernels read (rules/array_layout.py lists its fields).
+`pack_kernel_tables` packs the tables into the kernels' `geometry` array (rules/array_layout.py lists its fields).
 """
 
 import numpy as np
@@ -30,11 +30,11 @@ SQUARE_SYMMETRIES = (
 
 def list_cells(shape: BoardSpec) -> tuple[Cell, ...]:
     """All cells in (x, y) order."""
-    n = shape.size
+    size = shape.size
     if not shape.hexagonal:
-        return tuple((x, y) for x in range(n) for y in range(n))
-    span = range(-n, n + 1)
-    return tuple((x, y) for x in span for y in span if abs(x + y) <= n)
+        return tuple((x, y) for x in range(size) for y in range(size))
+    span = range(-size, size + 1)
+    return tuple((x, y) for x in span for y in span if abs(x + y) <= size)
 
 
 def build_ray_table(
@@ -46,23 +46,23 @@ def build_ray_table(
     first entry of each source and direction.
     """
     start = [0]
-    to = []
-    source = []
-    direction = []
+    destinations = []
+    sources = []
+    directions = []
     for i, (x, y) in enumerate(cells):
         for d, (dx, dy) in enumerate(dirs):
             distance = 1
             while (cell := (x + dx * distance, y + dy * distance)) in index:
-                to.append(index[cell])
-                source.append(i)
-                direction.append(d)
+                destinations.append(index[cell])
+                sources.append(i)
+                directions.append(d)
                 distance += 1
-            start.append(len(to))
-    return _int32(start), _int32(to), _int32(source), _int32(direction)
+            start.append(len(destinations))
+    return _int32(start), _int32(destinations), _int32(sources), _int32(directions)
 
 
 def build_neighbour_table(cells: tuple[Cell, ...], index: dict[Cell, int], steps: tuple[Cell, ...]) -> Int32Array:
-    """The cell that each step leads to, [cells, steps]; the number of cells where it leads off the board."""
+    """Return the cell that each step leads to, [cells, steps]. `len(cells)` stands for off the board."""
     outside = len(cells)
     return _int32([[index.get((x + dx, y + dy), outside) for dx, dy in steps] for x, y in cells])
 
@@ -84,12 +84,14 @@ def cell_permutations(
     shape: BoardSpec, cells: tuple[Cell, ...], index: dict[Cell, int], matrices: tuple[Matrix, ...]
 ) -> Int32Array:
     """Image of every cell under every symmetry, [symmetries, cells]."""
-    far = 0 if shape.hexagonal else shape.size - 1
+    doubled_centre = 0 if shape.hexagonal else shape.size - 1
 
     def image(matrix: Matrix, cell: Cell) -> int:
         a, b, c, d = matrix
-        x, y = 2 * cell[0] - far, 2 * cell[1] - far  # doubled, so that the centre is the origin
-        return index[((a * x + b * y + far) // 2, (c * x + d * y + far) // 2)]
+        # Move the origin to the centre. Doubling keeps the coordinates whole on boards of even size.
+        x = 2 * cell[0] - doubled_centre
+        y = 2 * cell[1] - doubled_centre
+        return index[((a * x + b * y + doubled_centre) // 2, (c * x + d * y + doubled_centre) // 2)]
 
     return _int32([[image(matrix, cell) for cell in cells] for matrix in matrices])
 
@@ -104,15 +106,16 @@ def symmetries_preserving_steps(matrices: tuple[Matrix, ...], steps: tuple[Cell,
 
 
 def direction_symmetries(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...], *, signed: bool) -> Int32Array:
-    """Index of the image of each step, [symmetries, steps]; unless `signed`, a step and its opposite have one index."""
-    number = {step: i for i, step in enumerate(steps)}
+    """Return the index of each step's image, [symmetries, steps]. Unless `signed`, opposite steps share an index."""
+    step_index = {step: i for i, step in enumerate(steps)}
     if not signed:
-        number |= {(-x, -y): i for (x, y), i in number.items()}
-    return _int32([[number[(a * x + b * y, c * x + d * y)] for x, y in steps] for a, b, c, d in matrices])
+        step_index |= {(-x, -y): i for (x, y), i in step_index.items()}
+    return _int32([[step_index[(a * x + b * y, c * x + d * y)] for x, y in steps] for a, b, c, d in matrices])
 
 
 def action_id_offsets(cells: int, axes: int, rays: int) -> dict[int, int]:
     """First id of each block of the action table (see docs/formats/actions.md)."""
+    # Each key names a block, and its value is the size of the block before it.
     sizes = {
         at.RAY_ID: at.PLACE_MAX * cells,
         at.LINE_ALL_ID: rays,
@@ -121,7 +124,7 @@ def action_id_offsets(cells: int, axes: int, rays: int) -> dict[int, int]:
         at.REGION_ID: cells,
         at.SPECIAL_ID: cells * at.REGION_COLOURS,
         at.ACTIONS: at.SPECIALS,
-    }  # each size is that of the block before the one that the key names
+    }
     first = 0
     blocks = {}
     for key, size in sizes.items():
@@ -131,7 +134,7 @@ def action_id_offsets(cells: int, axes: int, rays: int) -> dict[int, int]:
 
 
 def pack_kernel_tables(sizes: dict[int, int], tables: dict[int, Int32Array]) -> Int32Array:
-    """The array `g`: header, then the tables at the offsets that the header gives."""
+    """Build the kernels' `geometry` array: a header, then the tables at the offsets that the header gives."""
     header = np.zeros(at.GEOMETRY_HEADER, np.int32)
     for key, size in sizes.items():
         header[key] = size

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from ringrift_core.errors import RulesError
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.state_vector import PHASE_NAMES, rings_at
+from ringrift_core.game.state_vector import PHASE_NAMES, count_cap_rings, rings_at
 
 SUGGESTIONS_MAX = 6  # legal plies named in an error message
 CELL = r"(-?[0-9]{1,4},-?[0-9]{1,4})"
@@ -57,50 +57,50 @@ PLY_MEANINGS = {
 
 
 def explain_illegal_ply(position: Position, legal: Collection[str], text: str) -> str:
-    """Error message for a ply that is not in the legal list."""
+    """Build the error message for a ply that is not in the legal list."""
     return f"{text!r} is not legal: {_find_reason(position, legal, text)}.{_suggest_similar_plies(legal, text)}"
 
 
 def legal_ply_prefixes(legal: Collection[str]) -> list[str]:
     """The letters that legal plies begin with, in the order of PLY_MEANINGS."""
-    present = {ply.split(" ", 1)[0] for ply in legal}
-    return [letter for letter in PLY_MEANINGS if letter in present]
+    prefixes = {ply.split(" ", 1)[0] for ply in legal}
+    return [letter for letter in PLY_MEANINGS if letter in prefixes]
 
 
 def _find_reason(position: Position, legal: Collection[str], text: str) -> str:
-    letter, _, rest = text.partition(" ")
+    letter, _, arguments = text.partition(" ")
     if not legal:
         return "the game is over"
     if letter not in PLY_PATTERNS:
         return f"no move begins with {letter!r}; available now: {', '.join(legal_ply_prefixes(legal))}"
-    parsed = re.fullmatch(PLY_PATTERNS[letter], rest)
+    parsed = re.fullmatch(PLY_PATTERNS[letter], arguments)
     if parsed is None:
         return f"invalid notation; to {PLY_MEANINGS[letter]}"
     try:
-        cells = [position.board.parse_cell(word) for word in re.findall(CELL, rest)]
+        cells = [position.board.parse_cell(word) for word in re.findall(CELL, arguments)]
     except RulesError as error:
         return str(error)
     if letter not in legal_ply_prefixes(legal):
         return _explain_wrong_phase(position, legal, letter)
-    return _EXPLAINERS.get(letter, _generic_reason)(position, cells, rest)
+    return _EXPLAINERS.get(letter, _generic_reason)(position, cells, arguments)
 
 
 def _explain_wrong_phase(position: Position, legal: Collection[str], letter: str) -> str:
     phase = PHASE_NAMES[position.fields[at.PHASE]]
-    due = " (R070)"
+    detail = " (R070)"
     if position.fields[at.LINE_DUE]:
-        due = ": you must first pay for the line (R123)"
+        detail = ": you must first pay for the line (R123)"
     elif position.fields[at.REGION_DUE]:
-        due = ": you must first pay for the region (R145)"
+        detail = ": you must first pay for the region (R145)"
     elif position.fields[at.PENDING]:
-        due = ": you must first complete the recovery slide (R112)"
-    possible = ", ".join(legal_ply_prefixes(legal))
-    return f"{letter} ({PLY_MEANINGS[letter]}) is not allowed in {phase}{due}; available now: {possible}"
+        detail = ": you must first complete the recovery slide (R112)"
+    prefixes = ", ".join(legal_ply_prefixes(legal))
+    return f"{letter} ({PLY_MEANINGS[letter]}) is not allowed in {phase}{detail}; available now: {prefixes}"
 
 
-def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
+def _explain_placement(position: Position, cells: list[int], arguments: str) -> str:
     code = position.fields[at.CODE + cells[0]]
-    count = int(rest.rsplit(maxsplit=1)[-1])
+    count = int(arguments.rsplit(maxsplit=1)[-1])
     hand = position.fields[at.HAND + position.fields[at.PLAYER]]
     if at.EMPTY < code <= at.MARKER_LAST or code > at.COLLAPSED:
         content = _describe_cell(position, cells[0])
@@ -115,16 +115,16 @@ def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
 
 
 def _explain_unusable_stack(position: Position, cell: int) -> str:
-    """Why the stack on `cell` may not move or capture now; empty if it may."""
+    """Explain why the stack on `cell` may not move or capture now. Return "" if it may."""
     code = position.fields[at.CODE + cell]
     player = position.fields[at.PLAYER]
     if code != at.STACK + player:
         name = position.board.cell_text[cell]
         return f"{name} holds {_describe_cell(position, cell)}, not a stack that seat {player} controls (R090)"
     for field, reason in ((at.MUST_MOVE, "after its placement"), (at.ACTIVE, "now")):
-        only = position.fields[field]
-        if only not in {at.NONE, cell}:
-            return f"only the stack on {position.board.cell_text[only]} may act {reason} (R080, R103)"
+        forced_cell = position.fields[field]
+        if forced_cell not in {at.NONE, cell}:
+            return f"only the stack on {position.board.cell_text[forced_cell]} may act {reason} (R080, R103)"
     return ""
 
 
@@ -135,17 +135,19 @@ def _cells_between(position: Position, source: int, landing: int) -> list[int] |
     return None if number is None else actions.cells_between(number)
 
 
-def _explain_movement(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_movement(position: Position, cells: list[int], _arguments: str) -> str:
     source, landing = cells
     if reason := _explain_unusable_stack(position, source):
         return reason
     between = _cells_between(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
-    tall = len(rings_at(position.board, position.state, source))
+    height = len(rings_at(position.board, position.state, source))
     length = len(between) + 1
-    if length < tall:
-        return f"a stack of height {tall} must move at least {tall} cells, but this move covers only {length} (R091)"
+    if length < height:
+        return (
+            f"a stack of height {height} must move at least {height} cells, but this move covers only {length} (R091)"
+        )
     return _explain_blocked_path(position, [*between, landing])
 
 
@@ -156,21 +158,23 @@ def _explain_blocked_path(position: Position, path: list[int]) -> str:
     return "the stack cannot land on that cell (R091)"
 
 
-def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_capture(position: Position, cells: list[int], _arguments: str) -> str:
     source, target, landing = cells
     if reason := _explain_unusable_stack(position, source):
         return reason
     between = _cells_between(position, source, landing)
     if between is None or target not in between:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"
+
     rings = rings_at(position.board, position.state, source)
-    targets = rings_at(position.board, position.state, target)
-    if not targets:
+    target_rings = rings_at(position.board, position.state, target)
+    if not target_rings:
         name = position.board.cell_text[target]
         return f"{name} holds {_describe_cell(position, target)}, so nothing can be captured there (R101)"
-    cap, other = (len(r) - len(r.rstrip(r[-1])) for r in (rings, targets))
-    if cap < other:
-        return f"a stack with cap height {cap} cannot capture one with cap height {other} (R101)"
+    cap = count_cap_rings(rings)
+    target_cap = count_cap_rings(target_rings)
+    if cap < target_cap:
+        return f"a stack with cap height {cap} cannot capture one with cap height {target_cap} (R101)"
     if len(between) + 1 < len(rings):
         return (
             f"a stack of height {len(rings)} must land at least {len(rings)} cells away, but this capture covers "
@@ -179,31 +183,31 @@ def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
     return _explain_blocked_path(position, [cell for cell in (*between, landing) if cell != target])
 
 
-def _explain_line(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_line(_position: Position, _cells: list[int], _arguments: str) -> str:
     return "these cells are not a line that you can take with this option (R121, R122)"
 
 
-def _explain_region(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_region(_position: Position, _cells: list[int], _arguments: str) -> str:
     return (
         "you cannot claim these cells: a region must be cut off, must not contain stacks of every player, and "
         "must be paid for (R142-R144)"
     )
 
 
-def _explain_recovery_slide(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_recovery_slide(_position: Position, _cells: list[int], _arguments: str) -> str:
     return (
         "this recovery is not legal: slide your own marker by one cell, complete a line if you can, and pay with "
         "a buried ring (R111-R113)"
     )
 
 
-def _explain_elimination(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_elimination(position: Position, cells: list[int], _arguments: str) -> str:
     name = position.board.cell_text[cells[0]]
     content = _describe_cell(position, cells[0])
     return f"{name} holds {content}, so it cannot pay the required rings (R122, R145, R100)"
 
 
-def _generic_reason(_position: Position, _cells: list[int], _rest: str) -> str:
+def _generic_reason(_position: Position, _cells: list[int], _arguments: str) -> str:
     return "the rules do not allow this move now"
 
 
@@ -219,7 +223,7 @@ def _describe_cell(position: Position, cell: int) -> str:
 
 
 def _suggest_similar_plies(legal: Collection[str], text: str) -> str:
-    """The legal plies that have the most leading characters in common with the text."""
+    """Return a sentence that lists the legal plies with the longest prefix in common with the text."""
     if not legal:
         return ""
 
@@ -227,9 +231,9 @@ def _suggest_similar_plies(legal: Collection[str], text: str) -> str:
         differences = (i for i, (a, b) in enumerate(zip(ply, text, strict=False)) if a != b)
         return -next(differences, min(len(ply), len(text))), ply
 
-    near = sorted(legal, key=distance)[:SUGGESTIONS_MAX]
-    more = f" (of {len(legal)})" if len(legal) > len(near) else ""
-    return f" Legal nearby{more}: {'; '.join(near)}"
+    suggestions = sorted(legal, key=distance)[:SUGGESTIONS_MAX]
+    total_note = f" (of {len(legal)})" if len(legal) > len(suggestions) else ""
+    return f" Legal nearby{total_note}: {'; '.join(suggestions)}"
 
 
 _EXPLAINERS: dict[str, Callable[[Position, list[int], str], str]] = {

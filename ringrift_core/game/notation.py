@@ -42,6 +42,7 @@ class Position:
         self.board = board
         self.state = state
         self.fields = memoryview(state.data)  # the same memory; its items are Python ints, not numpy's int16
+        # The kernels' arguments `geometry`, `state`, `scratch` and `out`.
         self.g = jit.as_kernel_arg(board.flat)
         self.s = jit.as_kernel_arg(state)
         self.w = jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16))
@@ -103,15 +104,15 @@ class Position:
 
 
 def iter_legal_plies(position: Position) -> Iterator[Ids]:
-    """The decisions of every legal ply; during an unfinished ply, the missing decisions of each way to complete it."""
+    """Yield the decisions of every legal ply. For an unfinished ply, yield each way to complete it."""
     for action_id in position.legal_decisions():
         if not position.leaves_ply_unfinished(action_id):
             yield (action_id,)
             continue
-        further = Position(position.board, position.state.copy())
-        further.apply(action_id)
-        for rest in iter_legal_plies(further):
-            yield (action_id, *rest)
+        next_position = Position(position.board, position.state.copy())
+        next_position.apply(action_id)
+        for later_ids in iter_legal_plies(next_position):
+            yield (action_id, *later_ids)
 
 
 def format_ply(position: Position, ids: Ids) -> str:
@@ -123,7 +124,7 @@ def format_ply(position: Position, ids: Ids) -> str:
 
 @lru_cache(ID_CACHE_SIZE)
 def parse_simple_action_id(board: Board, text: str) -> int | None:
-    """The id of a placement, move, capture or skip in exact notation; None for all other texts.
+    """Return the id of a placement, move, capture or skip in exact notation, and None for all other texts.
 
     It says nothing about a position: check that the id is legal there, and that `format_ply` gives this text.
     """
@@ -141,8 +142,8 @@ def _format_cells(position: Position, cells: list[int]) -> str:
 
 
 def _format_placement(position: Position, action_id: int) -> str:
-    cell, rest = divmod(action_id, at.PLACE_MAX)
-    return f"P {position.board.cell_text[cell]} {rest + 1}"
+    cell, extra_rings = divmod(action_id, at.PLACE_MAX)
+    return f"P {position.board.cell_text[cell]} {extra_rings + 1}"
 
 
 def _format_move_or_capture(position: Position, action_id: int) -> str:

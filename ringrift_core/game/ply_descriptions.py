@@ -7,7 +7,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.game import Game
 from ringrift_core.game.illegal_plies import CELL
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.state_vector import StateVector, rings_at
+from ringrift_core.game.state_vector import StateVector, count_cap_rings, rings_at
 
 PASSES = {
     "SP": "places nothing",
@@ -41,7 +41,7 @@ ENDINGS = {
 
 
 def describe_victory(game: Game) -> str:
-    """How a game was won, to follow the winner's name; "" while it is played."""
+    """Describe how a game was won, as in "by eliminating 18 rings". Return "" if it is not over."""
     if game.outcome is None:
         return ""
     if game.outcome.reason == "territory" and game.variant.players > 2:  # a third or a quarter can be enough (R062)
@@ -50,7 +50,7 @@ def describe_victory(game: Game) -> str:
 
 
 def describe_ply(board: Board, state: StateVector, text: str) -> str:
-    """What a ply does, to follow the name of the player; `state` is the state before it."""
+    """Describe a ply without its subject, as in "places a ring on 0,0". `state` is the state before the ply."""
     letter, _, rest = text.partition(" ")
     if letter in PASSES:
         return PASSES[letter]
@@ -58,7 +58,7 @@ def describe_ply(board: Board, state: StateVector, text: str) -> str:
 
 
 def describe_gains(text: str, territory: int, eliminated: int) -> str:
-    """What a ply gained for its player, to append to the text of `describe_ply`; "" if nothing.
+    """Describe what a ply gained, as clauses to append to the text of `describe_ply`. Return "" if nothing.
 
     `territory` and `eliminated` are the cells and rings that the player gained by it.
     """
@@ -71,17 +71,18 @@ def describe_gains(text: str, territory: int, eliminated: int) -> str:
         if eliminated:
             gains.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
-        if border := territory - len(rest.split()):
-            markers = _format_counted_noun(border, "marker")
-            gains.append(f"{markers} around it {_conjugate_become(border)} territory too")
+        border_markers = territory - len(rest.split())
+        if border_markers:
+            markers = _format_counted_noun(border_markers, "marker")
+            gains.append(f"{markers} around it {_conjugate_become(border_markers)} territory too")
         if eliminated:
             rings = _format_counted_noun(eliminated, "ring")
             gains.append(f"{rings} in it {'is' if eliminated == 1 else 'are'} eliminated")
-    return "".join(f"; {it}" for it in gains)
+    return "".join(f"; {gain}" for gain in gains)
 
 
 def turn_prompt(game: Game, legal: Collection[str]) -> str:
-    """What the player to move has to do now, given the texts of the legal plies."""
+    """Return the instruction for the player to move, given the texts of the legal plies."""
     if not legal:
         return "The game is over."
     state = game.row
@@ -89,8 +90,8 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
     if state[at.LINE_DUE]:
         return "Choose a stack to pay for the line: it loses its top ring."
     if state[at.REGION_DUE]:
-        lost = "a buried ring of yours" if state[at.RECOVERY_TURN] else "all rings of your colour on top"
-        return f"Choose a stack to pay for the region: it loses {lost}."
+        payment = "a buried ring of yours" if state[at.RECOVERY_TURN] else "all rings of your colour on top"
+        return f"Choose a stack to pay for the region: it loses {payment}."
     if game.phase == "ring_placement":
         return _placement_prompt(letters)
     if "SR" in letters:
@@ -104,8 +105,12 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
 def _placement_prompt(letters: Collection[str]) -> str:
     if "P" not in letters:
         return "You cannot place a ring; continue with your turn."
-    also = ", or swap sides" if "SW" in letters else ", or place nothing" if "SP" in letters else ""
-    return f"Place up to 3 rings on an empty cell, or one ring on any stack{also}."
+    alternative = ""
+    if "SW" in letters:
+        alternative = ", or swap sides"
+    elif "SP" in letters:
+        alternative = ", or place nothing"
+    return f"Place up to 3 rings on an empty cell, or one ring on any stack{alternative}."
 
 
 class _ParsedPly:
@@ -118,12 +123,12 @@ class _ParsedPly:
         self._state = state
 
     def rings_on_cell(self, number: int) -> str:
-        """The rings on a named cell; "" without a stack."""
+        """Return the rings on the cell `names[number]`, or "" if it has no stack."""
         return rings_at(self._board, self._state, self._board.parse_cell(self.names[number]))
 
 
-def _format_counted_noun(number: int, thing: str) -> str:
-    return f"a {thing}" if number == 1 else f"{number} {thing}s"
+def _format_counted_noun(number: int, noun: str) -> str:
+    return f"a {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def _conjugate_become(number: int) -> str:
@@ -133,17 +138,19 @@ def _conjugate_become(number: int) -> str:
 def _describe_placement(ply: _ParsedPly) -> str:
     if ply.rings_on_cell(0):
         return f"places a ring on the stack on {ply.names[0]}"
-    return f"places {_format_counted_noun(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
+    count = int(ply.rest.rsplit(maxsplit=1)[-1])
+    return f"places {_format_counted_noun(count, 'ring')} on {ply.names[0]}"
 
 
 def _describe_move(ply: _ParsedPly) -> str:
     height = len(ply.rings_on_cell(0))
-    return f"moves {'a ring' if height == 1 else f'a stack of {height}'} from {ply.names[0]} to {ply.names[1]}"
+    piece = "a ring" if height == 1 else f"a stack of {height}"
+    return f"moves {piece} from {ply.names[0]} to {ply.names[1]}"
 
 
 def _describe_capture(ply: _ParsedPly) -> str:
-    source, over, landing = ply.names
-    return f"captures a ring on {over} with the stack on {source}, lands on {landing}"
+    source, target, landing = ply.names
+    return f"captures a ring on {target} with the stack on {source}, lands on {landing}"
 
 
 def _describe_chain_capture(ply: _ParsedPly) -> str:
@@ -170,7 +177,7 @@ def _describe_slide(ply: _ParsedPly) -> str:
 
 def _describe_cap(ply: _ParsedPly) -> str:
     rings = ply.rings_on_cell(0)
-    cap = len(rings) - len(rings.rstrip(rings[-1]))
+    cap = count_cap_rings(rings)
     return f"the cap of the stack on {ply.names[0]} ({_format_counted_noun(cap, 'ring')})"
 
 

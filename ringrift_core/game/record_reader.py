@@ -21,7 +21,7 @@ from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]
 RECORD_VERSION = 1
-WHOLE_BYTES_MAX = 1 << 28  # of one line, such as a stored match, and of games that are not on one line each
+WHOLE_BYTES_MAX = 1 << 28  # most bytes parsed at once: one line, or the rest of a file with multi-line games
 GZIP = b"\x1f\x8b"  # first bytes of a compressed file; its name may not end in .gz
 VALUE_START = re.compile(r"[^\s\ufeff]")  # first character of a game; joined files have byte-order marks in the middle
 DECODER = json.JSONDecoder()
@@ -29,7 +29,7 @@ SHOWN_CHARS_MAX = 24  # characters of wrong input that an error message quotes
 
 
 def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
-    """Yield (line number, record) for every game of a file; StorageError names the bad line.
+    """Yield (line number, record) for every game of a file. Raises a StorageError that names a bad line.
 
     A file with one game per line is read line by line, so it may have any length. From the first line that is not a
     game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
@@ -60,7 +60,7 @@ def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
 
 
 def _parse_record_line(line: bytes) -> GameRecord | None:
-    """Parse a line as one game; None when it is not a JSON object in UTF-8."""
+    """Parse a line as one game. Return None if it is not a JSON object in UTF-8."""
     try:
         record = json.loads(line.decode())
     except (ValueError, RecursionError):
@@ -94,14 +94,14 @@ def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator
 
 def _iter_json_values(text: str) -> Iterator[tuple[int, object]]:
     """Yield (line number from 0, value) for every JSON value of a string."""
-    line = counted = 0
-    while match := VALUE_START.search(text, counted):
+    line = offset = 0
+    while match := VALUE_START.search(text, offset):
         start = match.start()
-        line += text.count("\n", counted, start)
+        line += text.count("\n", offset, start)
         value, end = DECODER.raw_decode(text, start)
         yield line, value
-        line = line + text.count("\n", start, end)
-        counted = end
+        line += text.count("\n", start, end)
+        offset = end
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,20 +115,23 @@ class RecordHeader:
 
 
 def parse_header(record: GameRecord) -> RecordHeader:
-    """Parse the header of a record; RulesError says what is missing or wrong."""
+    """Parse the header of a record. Raises a RulesError that says what is missing or wrong."""
     if not isinstance(record, dict):
         raise RulesError("invalid game record: it must be a JSON object")
-    if coerce_int(version := record.get("record_version", 1)) != RECORD_VERSION:
+    version = record.get("record_version", 1)
+    if coerce_int(version) != RECORD_VERSION:
         raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN_CHARS_MAX]}: upgrade RingRift")
+
     board_type = record.get("bd")
     players = coerce_int(record.get("n"))
     swap = coerce_int(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
-        given = (f"{key} {repr(record[key])[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record)
+        given_fields = (f"{key} {repr(record[key])[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record)
         raise RulesError(
             "invalid game record: it needs bd (board type), n (players) and sw (0 or 1), but has "
-            f"{', '.join(given) or 'none of them'}"
+            f"{', '.join(given_fields) or 'none of them'}"
         )
+
     state = record.get("init")
     length = coerce_int(record.get("L"))
     if "init" in record and not isinstance(state, dict):
@@ -159,7 +162,7 @@ def _coerce_nested_ints(value: object) -> object:
 
 
 def extract_plies(record: GameRecord, count: int | None = None) -> list[str]:
-    """Texts of the first `count` plies (None: all) of a record, ours or one of the reference engine."""
+    """Return the texts of a record's plies, or only of the first `count`. The reference engine's traces work too."""
     plies = record.get("plies")
     if not isinstance(plies, list):
         raise RulesError("invalid game record: 'plies' must be a list")

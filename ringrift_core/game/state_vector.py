@@ -40,6 +40,7 @@ END_REASONS = (
 )
 STATE_KEYS = frozenset(["s", "m", "c", "h", "e", "t", "p", "f", "mm", "cc", "le", "rt"])
 CELL_FIELDS = 5  # code, height, cap, top, bottom
+SEAT_COUNT_LIMIT = 1000  # a seat's counts of rings and cells in a JSON state must be below this
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +58,12 @@ def state_length(board: Board, players: int) -> int:
 
 
 def scratch_length(board: Board) -> int:
-    """Length of the scratch array `w`: a queue and five label blocks (rules/territory.py)."""
+    """Length of the kernels' `scratch` array: a queue and five label blocks (rules/territory.py)."""
     return 6 * (board.cell_count + 1)
 
 
 def initial_state(board: Board, variant: GameVariant) -> StateVector:
-    """The empty board with all rings in hand; the first turn has not begun."""
+    """Create the state of an empty board with all rings in hand. The first turn has not begun."""
     vector = np.zeros(state_length(board, variant.players), np.int16)
     seats = slice(1, variant.players + 1)
     vector[at.SEATS] = variant.players
@@ -91,23 +92,28 @@ def cell_codes(board: Board, vector: StateVector) -> list[int]:
 
 
 def rings_at(board: Board, vector: StateVector, cell: int) -> str:
-    """The rings on a cell as owner digits, bottom to top; "" if it has no stack."""
-    n = board.cell_count
+    """Return the rings on a cell as owner digits, bottom to top, or "" if it has no stack."""
+    cell_count = board.cell_count
     base = at.CODE + 1
-    if vector[base + n + cell] == 0:
+    if vector[base + cell_count + cell] == 0:  # the height
         return ""
-    pool = base + CELL_FIELDS * n
-    size = int(vector[at.SEATS]) * board.shape.rings_per_player
+    pool = base + CELL_FIELDS * cell_count
+    pool_size = int(vector[at.SEATS]) * board.shape.rings_per_player
     digits = []
-    ring = int(vector[base + 3 * n + cell])
+    ring = int(vector[base + 3 * cell_count + cell])  # the top ring
     while ring != at.NONE:
         digits.append(str(vector[pool + ring]))
-        ring = int(vector[pool + size + ring])
+        ring = int(vector[pool + pool_size + ring])
     return "".join(reversed(digits))
 
 
+def count_cap_rings(rings: str) -> int:
+    """Return the cap height of a stack, given its rings as `rings_at` returns them."""
+    return len(rings) - len(rings.rstrip(rings[-1]))
+
+
 def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
-    """The state as JSON for game records, without player `p` and phase `f`; flags that are off are absent."""
+    """Convert a state to the JSON of game records. Player `p`, phase `f` and flags that are off are left out."""
     stacks = {}
     markers = {}
     collapsed = {}
@@ -120,6 +126,7 @@ def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
             stacks[board.cell_text[cell]] = rings_at(board, vector, cell)
         else:
             collapsed[board.cell_text[cell]] = code - at.COLLAPSED
+
     state: dict[str, Any] = {
         "s": stacks,
         "m": markers,
@@ -142,14 +149,17 @@ def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
 
 
 def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *, complete: bool = True) -> None:
-    """Write a JSON state into a new vector; RulesError says what is wrong with it.
+    """Write a JSON state into a new vector. Raises a RulesError that says what is wrong with the state.
 
     With `complete`, ring and territory counts must add up (R052), as they do in every position of a real game. Without
     it, the vector can be used to check single plies, but not to play on.
     """
-    unknown = sorted(map(str, set(state) - STATE_KEYS))
-    if unknown:
-        raise RulesError(f"invalid game state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
+    unknown_keys = sorted(map(str, set(state) - STATE_KEYS))
+    if unknown_keys:
+        raise RulesError(
+            f"invalid game state: unknown key {unknown_keys[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}"
+        )
+
     players = int(vector[at.SEATS])
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
         vector[block + 1 : block + 1 + players] = _parse_seat_counts(state, key, players)
@@ -159,6 +169,7 @@ def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *,
         for text, owner in _parse_cell_map(state, key):
             _write_marker_or_territory(board, vector, key, text, owner)
     _write_player_and_phase(board, vector, state)
+
     _check_ring_counts(board, vector, complete=complete)
     for seat in range(1, players + 1):
         if vector[at.HAND + seat] == 0 and vector[at.RINGS + seat] == 0:
@@ -170,7 +181,7 @@ def _parse_seat_counts(state: dict[str, Any], key: str, players: int) -> list[in
     if (
         not isinstance(values, list)
         or len(values) != players
-        or not all(type(value) is int and 0 <= value < 1000 for value in values)
+        or not all(type(value) is int and 0 <= value < SEAT_COUNT_LIMIT for value in values)
     ):
         raise RulesError(f"invalid game state: {key!r} must be a list of {players} counts, not {values!r}")
     return values
@@ -203,25 +214,29 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
             f"invalid game state: stack {text} must be a string of owner digits 1..{players}, bottom to top, not "
             f"{rings!r}"
         )
-    n = board.cell_count
-    size = players * board.shape.rings_per_player
-    pool = at.CODE + 1 + CELL_FIELDS * n
+
+    # Take rings from the pool, and link each to the one below it (rules/stack_operations.py).
+    cell_count = board.cell_count
+    pool_size = players * board.shape.rings_per_player
+    pool = at.CODE + 1 + CELL_FIELDS * cell_count
     first = int(vector[at.RING_COUNT])
-    if first + len(rings) > size:
-        raise RulesError(f"invalid game state: more than {size} rings on the board (R020)")
+    if first + len(rings) > pool_size:
+        raise RulesError(f"invalid game state: more than {pool_size} rings on the board (R020)")
     for i, owner in enumerate(rings):
         vector[pool + first + i] = int(owner)
-        vector[pool + size + first + i] = first + i - 1 if i else at.NONE
+        vector[pool + pool_size + first + i] = first + i - 1 if i else at.NONE
         vector[at.RINGS + int(owner)] += 1
-    last = first + len(rings)
-    vector[at.RING_COUNT] = last
+    end = first + len(rings)
+    vector[at.RING_COUNT] = end
+
+    # Write the cell's code, height, cap, top ring and bottom ring.
     controller = int(rings[-1])
     base = at.CODE + 1 + cell
     vector[at.CODE + cell] = at.STACK + controller
-    vector[base + n] = len(rings)
-    vector[base + 2 * n] = len(rings) - len(rings.rstrip(rings[-1]))
-    vector[base + 3 * n] = last - 1
-    vector[base + 4 * n] = first
+    vector[base + cell_count] = len(rings)
+    vector[base + 2 * cell_count] = count_cap_rings(rings)
+    vector[base + 3 * cell_count] = end - 1
+    vector[base + 4 * cell_count] = first
     vector[at.STACKS + controller] += 1
 
 
@@ -262,20 +277,22 @@ def _check_ring_counts(board: Board, vector: StateVector, *, complete: bool) -> 
         if vector[at.RING_COUNT] + at.PLACE_MAX > players * supply:
             raise RulesError("invalid game state: the stacks hold so many rings that none is left to place (R020)")
         return
+
     for seat in range(1, players + 1):
-        owned = int(vector[at.RINGS + seat] + vector[at.HAND + seat])
-        if owned > supply:
+        ring_count = int(vector[at.RINGS + seat] + vector[at.HAND + seat])
+        if ring_count > supply:
             raise RulesError(
-                f"invalid game state: seat {seat} has {owned} rings on the board and in hand, but each player has "
+                f"invalid game state: seat {seat} has {ring_count} rings on the board and in hand, but each player has "
                 f"only {supply} (R020)"
             )
-        given = int(vector[at.TERRITORY + seat])
-        counted = cell_codes(board, vector).count(at.COLLAPSED + seat)
-        if counted != given:
+        stated_cells = int(vector[at.TERRITORY + seat])
+        listed_cells = cell_codes(board, vector).count(at.COLLAPSED + seat)
+        if listed_cells != stated_cells:
             raise RulesError(
-                f"invalid game state: the territory count 't' of seat {seat} is {given}, but 'c' lists {counted} "
-                "collapsed cells for that seat"
+                f"invalid game state: the territory count 't' of seat {seat} is {stated_cells}, but 'c' lists "
+                f"{listed_cells} collapsed cells for that seat"
             )
+
     on_board, in_hand, credited = (sum(seat_values(vector, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
     if on_board + in_hand + credited != players * supply:
         raise RulesError(

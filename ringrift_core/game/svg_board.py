@@ -6,7 +6,7 @@ from math import cos, pi, sin, sqrt
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.state_vector import cell_codes, rings_at, seat_values
+from ringrift_core.game.state_vector import cell_codes, count_cap_rings, rings_at, seat_values
 from ringrift_core.game.views import GameView
 
 
@@ -38,6 +38,7 @@ UNIT_PX = {"square8": 60.0, "square19": 36.0, "hex8": 34.0, "hexagonal": 20.0}  
 MARGIN_PX = 34.0
 HEADER_PX = 58.0
 PANEL_PX = 236.0
+SEAT_ROW_PX = 96  # height of one seat's part of the panel
 FONT = "font-family='Inter, Segoe UI, Helvetica, Arial, sans-serif'"
 
 
@@ -64,7 +65,7 @@ class BoardLayout:
 
 
 def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
-    """The layout, and the width and height of the board area without margins."""
+    """Return a board's layout, and the width and height of its area without margins."""
     unit = UNIT_PX[board.board_type]
     if not board.shape.hexagonal:
         side = unit * board.shape.size
@@ -76,12 +77,12 @@ def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
 
 
 def render_svg(game: GameView, *, targets: bool) -> str:
-    """The whole picture as one SVG document."""
+    """Draw the whole picture as one SVG document."""
     board = game.board
     title = _format_status_title(game)
-    view, board_width, board_height = layout_board(board)
+    layout, board_width, board_height = layout_board(board)
     width = board_width + 2 * MARGIN_PX + PANEL_PX
-    panel_height = 96.0 * game.variant.players + 40
+    panel_height = SEAT_ROW_PX * game.variant.players + 40
     height = HEADER_PX + max(board_height + 2 * MARGIN_PX, panel_height + MARGIN_PX)
     parts = [
         f"<svg xmlns='http://www.w3.org/2000/svg' width='{width:.0f}' height='{height:.0f}' "
@@ -90,11 +91,11 @@ def render_svg(game: GameView, *, targets: bool) -> str:
         f"<rect width='100%' height='100%' fill='{PAPER}'/>",
         f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{title}</text>",
         f"<text x='{MARGIN_PX}' y='57' font-size='13' fill='{FAINT}'>{_format_turn_subtitle(game)}</text>",
-        *_draw_cells(game, view),
-        *_draw_coordinates(view),
-        *_draw_last_ply(game, view),
-        *(_draw_legal_targets(game, view) if targets else []),
-        *_draw_pieces(game, view),
+        *_draw_cells(game, layout),
+        *_draw_coordinates(layout),
+        *_draw_last_ply(game, layout),
+        *(_draw_legal_targets(game, layout) if targets else []),
+        *_draw_pieces(game, layout),
         *_draw_score_panel(game, board_width + 2 * MARGIN_PX),
         "</svg>",
     ]
@@ -138,100 +139,102 @@ def _escape_xml(text: str) -> str:
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
 
-def _cell_corners(view: BoardLayout, cell: int, scale: float) -> str:
-    x, y = view.cell_centre(cell)
-    if view.board.shape.hexagonal:
-        corners = [(view.unit * scale, pi / 6 + i * pi / 3) for i in range(6)]
+def _cell_corners(layout: BoardLayout, cell: int, scale: float) -> str:
+    x, y = layout.cell_centre(cell)
+    if layout.board.shape.hexagonal:
+        corners = [(layout.unit * scale, pi / 6 + i * pi / 3) for i in range(6)]
     else:
-        corners = [(view.unit * scale / sqrt(2), pi / 4 + i * pi / 2) for i in range(4)]
+        corners = [(layout.unit * scale / sqrt(2), pi / 4 + i * pi / 2) for i in range(4)]
     return " ".join(f"{x + r * cos(a):.1f},{y + r * sin(a):.1f}" for r, a in corners)
 
 
-def _draw_cells(game: GameView, view: BoardLayout) -> list[str]:
+def _draw_cells(game: GameView, layout: BoardLayout) -> list[str]:
     parts = [f"<g stroke='{CELL_EDGE}' stroke-width='1' stroke-linejoin='round'>"]
     for cell, code in enumerate(cell_codes(game.board, game.row)):
         fill = f"url(#t{code - at.COLLAPSED})" if code > at.COLLAPSED else CELL_FILL
-        parts.append(f"<polygon points='{_cell_corners(view, cell, 0.965)}' fill='{fill}'/>")
+        parts.append(f"<polygon points='{_cell_corners(layout, cell, 0.965)}' fill='{fill}'/>")
     return [*parts, "</g>"]
 
 
-def _draw_coordinates(view: BoardLayout) -> list[str]:
-    """Labels with the coordinates: along two sides of a square board, at both ends of each row of a hex board."""
-    board = view.board
-    unit = view.unit
+def _draw_coordinates(layout: BoardLayout) -> list[str]:
+    """Draw the coordinates along two sides of a square board, or at both ends of each row of a hex board."""
+    board = layout.board
+    unit = layout.unit
     size = 11 if unit >= 30 else 9
     parts = [f"<g font-size='{size}' fill='{FAINT}' text-anchor='middle'>"]
     if board.shape.hexagonal:
         for y in sorted({y for _, y in board.cells}):
             row = [board.index[cell] for cell in board.cells if cell[1] == y]
             for cell, shift in ((row[0], -0.82), (row[-1], 0.82)):
-                cx, cy = view.cell_centre(cell)
-                x = cx + shift * view.cell_spacing
+                cx, cy = layout.cell_centre(cell)
+                x = cx + shift * layout.cell_spacing
                 parts.append(f"<text x='{x:.1f}' y='{cy + size / 3:.1f}'>{board.cell_text[cell]}</text>")
         return [*parts, "</g>"]
     for i in range(board.shape.size):
         middle = unit * (i + 0.5)
-        parts.append(f"<text x='{view.left + middle:.1f}' y='{view.top - 9:.1f}'>{i}</text>")
-        parts.append(f"<text x='{view.left - 14:.1f}' y='{view.top + middle + 4:.1f}'>{i}</text>")
+        parts.append(f"<text x='{layout.left + middle:.1f}' y='{layout.top - 9:.1f}'>{i}</text>")
+        parts.append(f"<text x='{layout.left - 14:.1f}' y='{layout.top + middle + 4:.1f}'>{i}</text>")
     return [*parts, "</g>"]
 
 
-def _draw_last_ply(game: GameView, view: BoardLayout) -> list[str]:
+def _draw_last_ply(game: GameView, layout: BoardLayout) -> list[str]:
     """Draw the last ply: an arrow for a move, capture or slide, else an outline around each cell it names."""
-    shown = [(text, ids) for text, ids in game.record if view.board.actions.kind(ids[0]) is not ActionKind.SPECIAL]
-    if not shown:
+    visible_plies = [
+        (text, ids) for text, ids in game.record if layout.board.actions.kind(ids[0]) is not ActionKind.SPECIAL
+    ]
+    if not visible_plies:
         return []
-    text, ids = shown[-1]
-    if view.board.actions.kind(ids[0]) is ActionKind.RAY:
-        source, landing = view.board.actions.ray_endpoints(ids[0])
-        ax, ay = view.cell_centre(source)
-        bx, by = view.cell_centre(landing)
+    text, ids = visible_plies[-1]
+    if layout.board.actions.kind(ids[0]) is ActionKind.RAY:
+        source, landing = layout.board.actions.ray_endpoints(ids[0])
+        ax, ay = layout.cell_centre(source)
+        bx, by = layout.cell_centre(landing)
         length = sqrt((bx - ax) ** 2 + (by - ay) ** 2)
-        back = min(0.30 * view.cell_spacing / length, 0.4)
-        width = view.cell_spacing * 0.075
-        bx = bx - (bx - ax) * back
-        by = by - (by - ay) * back
+        shortening = min(0.30 * layout.cell_spacing / length, 0.4)  # the arrow ends before the landing stack
+        width = layout.cell_spacing * 0.075
+        bx = bx - (bx - ax) * shortening
+        by = by - (by - ay) * shortening
         return [
-            _draw_cell_highlight(view, landing),
+            _draw_cell_highlight(layout, landing),
             f"<line x1='{ax:.1f}' y1='{ay:.1f}' x2='{bx:.1f}' y2='{by:.1f}' stroke='{ACCENT}' "
             f"stroke-width='{width:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
         ]
-    return [_draw_cell_highlight(view, view.board.parse_cell(word)) for word in text.split() if "," in word]
+    return [_draw_cell_highlight(layout, layout.board.parse_cell(word)) for word in text.split() if "," in word]
 
 
-def _draw_cell_highlight(view: BoardLayout, cell: int) -> str:
-    return f"<polygon points='{_cell_corners(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
+def _draw_cell_highlight(layout: BoardLayout, cell: int) -> str:
+    return f"<polygon points='{_cell_corners(layout, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
 
 
-def _draw_legal_targets(game: GameView, view: BoardLayout) -> list[str]:
-    """A dot on every cell that a legal decision may end on."""
+def _draw_legal_targets(game: GameView, layout: BoardLayout) -> list[str]:
+    """Draw a dot on every cell that a legal decision may end on."""
     cells = set()
     for action_id in game.legal_decisions:
-        kind = view.board.actions.kind(action_id)
+        kind = layout.board.actions.kind(action_id)
         if kind is ActionKind.RAY:
-            cells.add(view.board.actions.ray_endpoints(action_id)[1])
+            cells.add(layout.board.actions.ray_endpoints(action_id)[1])
         elif kind is not ActionKind.SPECIAL:
-            cells.add(view.board.decode(action_id).cell)
+            cells.add(layout.board.decode(action_id).cell)
     parts = [f"<g fill='{ACCENT}' opacity='.45'>"]
     for cell in sorted(cells):
-        x, y = view.cell_centre(cell)
-        parts.append(f"<circle cx='{x:.1f}' cy='{y:.1f}' r='{view.cell_spacing * 0.075:.1f}'/>")
+        x, y = layout.cell_centre(cell)
+        parts.append(f"<circle cx='{x:.1f}' cy='{y:.1f}' r='{layout.cell_spacing * 0.075:.1f}'/>")
     return [*parts, "</g>"]
 
 
-def _draw_pieces(game: GameView, view: BoardLayout) -> list[str]:
-    """Markers and stacks, from the top row down so that a tall stack covers what is behind it."""
+def _draw_pieces(game: GameView, layout: BoardLayout) -> list[str]:
+    """Draw markers and stacks, from the top row down so that a tall stack covers what is behind it."""
     occupied = [
-        (view.cell_centre(cell)[1], cell, code)
+        (layout.cell_centre(cell)[1], cell, code)
         for cell, code in enumerate(cell_codes(game.board, game.row))
         if at.EMPTY < code <= at.STACK_LAST
     ]
     parts = []
     for _, cell, code in sorted(occupied):
         if code <= at.MARKER_LAST:
-            parts.append(_draw_seat_symbol(code, *view.cell_centre(cell), view.cell_spacing * 0.165))
+            parts.append(_draw_seat_symbol(code, *layout.cell_centre(cell), layout.cell_spacing * 0.165))
         else:
-            parts.append(_draw_stack(view, cell, rings_at(game.board, game.row, cell)))
+            parts.append(_draw_stack(layout, cell, rings_at(game.board, game.row, cell)))
     return parts
 
 
@@ -244,26 +247,27 @@ def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
     )
 
 
-def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
-    """A stack of rings seen from the front, labelled with height/cap when it has more than one ring."""
-    x, y = view.cell_centre(cell)
-    spacing = view.cell_spacing
+def _draw_stack(layout: BoardLayout, cell: int, rings: str) -> str:
+    """Draw a stack from the front, labelled with height/cap when it has more than one ring."""
+    x, y = layout.cell_centre(cell)
+    spacing = layout.cell_spacing
     rx = spacing * 0.30
     ry = spacing * 0.155
-    thick = spacing * 0.11
-    lift = min(spacing * 0.105, spacing * 0.46 / max(len(rings) - 1, 1))
-    base = y + lift * (len(rings) - 1) / 2
+    thickness = spacing * 0.11
+    ring_offset = min(spacing * 0.105, spacing * 0.46 / max(len(rings) - 1, 1))
+    base = y + ring_offset * (len(rings) - 1) / 2
+
     parts = ["<g>"]
     for i, owner in enumerate(rings):
         style = SEAT_COLOURS[int(owner)]
-        cy = base - lift * i
-        for colour, stroke in ((style.edge, thick + 1.8), (style.fill, thick)):
+        cy = base - ring_offset * i
+        for colour, stroke in ((style.edge, thickness + 1.8), (style.fill, thickness)):
             parts.append(
                 f"<ellipse cx='{x:.1f}' cy='{cy:.1f}' rx='{rx:.1f}' ry='{ry:.1f}' fill='none' "
                 f"stroke='{colour}' stroke-width='{stroke:.1f}'/>"
             )
     if len(rings) > 1:
-        cap = len(rings) - len(rings.rstrip(rings[-1]))
+        cap = count_cap_rings(rings)
         size = max(8.0, spacing * 0.185)
         parts.append(
             f"<text x='{x + spacing * 0.47:.1f}' y='{y + spacing * 0.44:.1f}' font-size='{size:.1f}' "
@@ -274,15 +278,15 @@ def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
 
 
 def _draw_score_panel(game: GameView, left: float) -> list[str]:
-    """Rings in hand, eliminated rings and territory of every seat, and a legend of the symbols."""
+    """Draw every seat's rings in hand, eliminated rings and territory, and a legend of the symbols."""
     state = game.row
-    n = game.variant.players
+    players = game.variant.players
     hands, eliminated, territory = (seat_values(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     supply = game.board.shape.rings_per_player
     outcome = game.outcome
     parts = []
-    for seat in range(1, n + 1):
-        top = HEADER_PX + MARGIN_PX + 96 * (seat - 1)
+    for seat in range(1, players + 1):
+        top = HEADER_PX + MARGIN_PX + SEAT_ROW_PX * (seat - 1)
         to_move = seat == game.player and game.outcome is None
         parts.append(
             f"<rect x='{left}' y='{top}' width='{PANEL_PX - MARGIN_PX}' height='86' rx='8' fill='#ffffff' "
@@ -296,24 +300,27 @@ def _draw_score_panel(game: GameView, left: float) -> list[str]:
         )
         rows = (
             ("in hand", hands[seat - 1], supply),
-            ("eliminated", eliminated[seat - 1], game.board.rings_to_win(n)),
-            ("territory", territory[seat - 1], game.board.territory_to_win(n)),
+            ("eliminated", eliminated[seat - 1], game.board.rings_to_win(players)),
+            ("territory", territory[seat - 1], game.board.territory_to_win(players)),
         )
         for i, (label, value, goal) in enumerate(rows):
             parts.append(_draw_progress_bar(left + 12, top + 44 + 15 * i, label, value, goal, SEAT_COLOURS[seat].fill))
-    foot = HEADER_PX + MARGIN_PX + 96 * n + 14
+
+    legend_y = HEADER_PX + MARGIN_PX + SEAT_ROW_PX * players + 14
     parts.append(
-        f"<text x='{left}' y='{foot}' font-size='11' fill='{FAINT}'>3/2 stack height / cap · small sign: marker</text>"
-        f"<text x='{left}' y='{foot + 16}' font-size='11' fill='{FAINT}'>hatched: territory · dot: legal target</text>"
+        f"<text x='{left}' y='{legend_y}' font-size='11' fill='{FAINT}'>"
+        "3/2 stack height / cap · small sign: marker</text>"
+        f"<text x='{left}' y='{legend_y + 16}' font-size='11' fill='{FAINT}'>"
+        "hatched: territory · dot: legal target</text>"
     )
     return parts
 
 
 def _draw_progress_bar(x: float, y: float, label: str, value: int, goal: int, colour: str) -> str:
-    full = 62.0
+    width = 62.0
     return (
         f"<text x='{x}' y='{y + 4}' font-size='11' fill='{FAINT}'>{label}</text>"
-        f"<rect x='{x + 66}' y='{y - 3}' width='{full}' height='6' rx='3' fill='{CELL_FILL}'/>"
-        f"<rect x='{x + 66}' y='{y - 3}' width='{full * min(value / goal, 1):.1f}' height='6' rx='3' fill='{colour}'/>"
-        f"<text x='{x + 66 + full + 6}' y='{y + 4}' font-size='11' fill='{INK}'>{value}/{goal}</text>"
+        f"<rect x='{x + 66}' y='{y - 3}' width='{width}' height='6' rx='3' fill='{CELL_FILL}'/>"
+        f"<rect x='{x + 66}' y='{y - 3}' width='{width * min(value / goal, 1):.1f}' height='6' rx='3' fill='{colour}'/>"
+        f"<text x='{x + 66 + width + 6}' y='{y + 4}' font-size='11' fill='{INK}'>{value}/{goal}</text>"
     )

@@ -9,7 +9,7 @@ from ringrift_core.text_normalization import to_plain_characters
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell
 CELL_LISTS = frozenset({"L", "O1", "O2", "T", "RL2"})  # plies that list any number of cells
-# Letter, cells, rings
+# The groups are the letter, the cells and the number of rings.
 ABBREVIATED_PLY = re.compile(r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?")
 
 
@@ -19,7 +19,8 @@ def normalise_ply(text: str) -> str:
     Letter case, white space, look-alike characters and the order of listed cells do not matter. The result is not
     checked; the caller looks it up in the list of legal plies.
     """
-    text = SPACED_SIGN.sub(lambda found: (found[1] or "")[-1:], JOINED.sub(r"\1 ", to_plain_characters(text)))
+    text = JOINED.sub(r"\1 ", to_plain_characters(text))
+    text = SPACED_SIGN.sub(lambda match: (match[1] or "")[-1:], text)  # drops the spaces, and turns -> into >
     kind, *words = text.split(" ")
     if kind.upper() in PLY_PATTERNS:
         kind = kind.upper()
@@ -30,21 +31,22 @@ def normalise_ply(text: str) -> str:
 
 
 def match_abbreviation(text: str, legal: Iterable[str]) -> list[str]:
-    """The legal plies that fit an abbreviation: some of their cells, perhaps after the letter and before the rings.
+    """Return the legal plies that fit an abbreviation: an optional letter, some cells, and an optional ring count.
 
     `T 4,-4` fits the regions with that cell, `0,0 2,0` the moves from 0,0 to 2,0, and `0,0 2` a placement.
     """
-    short = ABBREVIATED_PLY.fullmatch(normalise_ply(text))
-    if short is None:
+    match = ABBREVIATED_PLY.fullmatch(normalise_ply(text))
+    if match is None:
         return []
-    letter, cells, rings = short.groups()
+    letter, cells, rings = match.groups()
 
     def fits(ply: str) -> bool:
         kind = ply.partition(" ")[0]
-        named = re.findall(CELL, ply)
-        left = named if kind in CELL_LISTS else iter(named)  # an iterator finds the cells only in their order
-        is_placed = rings is None or (kind == "P" and ply.endswith(f" {rings}"))
-        return letter in {None, kind} and is_placed and all(cell in left for cell in cells.split())
+        ply_cells = re.findall(CELL, ply)
+        # Searching an iterator consumes it, so the cells of other plies must be given in order.
+        unmatched = ply_cells if kind in CELL_LISTS else iter(ply_cells)
+        rings_fit = rings is None or (kind == "P" and ply.endswith(f" {rings}"))
+        return letter in {None, kind} and rings_fit and all(cell in unmatched for cell in cells.split())
 
     return [ply for ply in legal if fits(ply)]
 

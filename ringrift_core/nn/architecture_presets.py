@@ -30,7 +30,7 @@ class NetArch:
 
     @classmethod
     def parse(cls, size: str, version: int = NET_VERSION) -> Self:
-        """The architecture with a named size or BLOCKSxCHANNELS; InvalidArgumentError for any other text."""
+        """Parse a named size or BLOCKSxCHANNELS. Raises InvalidArgumentError for any other text."""
         try:
             return cls(normalize_size(size), *parse_net_size(size), version)
         except ValueError as error:

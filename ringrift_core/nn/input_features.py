@@ -67,10 +67,10 @@ class CellPlaneTable:
     """The planes that one version of the net makes from the fields of a cell."""
 
     fields: tuple[str, ...]
-    names: tuple[str, ...]  # of the planes
+    names: tuple[str, ...]  # the names of the planes
     table: npt.NDArray[np.float32]  # [rows, planes], a row for each value of each field
     start: tuple[int, ...]  # by field: the row of value 0
-    last: tuple[int, ...]  # by field: the value that larger ones count as
+    last: tuple[int, ...]  # by field: the largest value, to which larger ones are clipped
 
 
 def _build_plane_table(fields: tuple[str, ...]) -> CellPlaneTable:
@@ -91,7 +91,7 @@ def _build_plane_table(fields: tuple[str, ...]) -> CellPlaneTable:
 
 
 CELL_INPUTS = {1: _build_plane_table(CELL_FIELDS), 2: _build_plane_table((*CELL_FIELDS, *TACTICAL_FIELDS))}
-"""By net version; each version's fields and planes begin with those of the one before."""
+"""The planes by net version. Each version's fields and planes begin with those of the one before."""
 
 
 def _build_global_one_hots() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
@@ -118,7 +118,7 @@ def count_field_divisors(rings: int, rings_to_win: int, territory_to_win: int) -
 
 
 def encoder_digest(version: int) -> str:
-    """The value that ENCODER_DIGESTS (formats/checkpoint_metadata.py) must have for a net version."""
+    """Hash the input features of a net version. ENCODER_DIGESTS (formats/checkpoint_metadata.py) stores the result."""
     cells = CELL_INPUTS[version]
     text = json.dumps([cells.names, cells.start, GLOBAL_NAMES, COUNT_FIELDS, COUNT_SCALES])
     return f"planes-{hashlib.sha256(text.encode() + cells.table.tobytes()).hexdigest()[:12]}"

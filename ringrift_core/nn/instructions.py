@@ -17,7 +17,7 @@ ISA_LINE = re.compile(r"info,cpu,isa:(.+)")
 
 
 def detect_cpu_instruction_sets() -> dict[str, str]:
-    """Instruction set by library. For numba it is the name of a processor; "none" when torch has no oneDNN."""
+    """Return the instruction set of each library. numba's is a processor name, and oneDNN's "none" if it is absent."""
     probe = subprocess.run(  # noqa: S603, TID251 - our own module; the parent is not a node
         [sys.executable, "-P", "-m", __name__], capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S
     )

@@ -22,7 +22,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn import input_features
 from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
 
-TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
+TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # the signature of `Net.trunk`
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class NetInputs:
 
     @classmethod
     def of(cls, arrays: Mapping[str, npt.NDArray[Any]], device: torch.device | None = None) -> Self:
-        """The arrays of `PositionEncoder.encode` as tensors, by default on the CPU, where they share their memory."""
+        """Convert the arrays of `PositionEncoder.encode` to tensors. On the CPU, the default, nothing is copied."""
         return cls(**{name: torch.from_numpy(array).to(device) for name, array in arrays.items()})
 
 
@@ -66,21 +66,25 @@ class ResidualBlock(nn.Module):
         self.pool = nn.Linear(2 * channels, channels) if pools else None
 
     def forward(self, x: Tensor, grid: "BoardGrid") -> Tensor:
-        """[k, channels, side, side] -> the same shape."""
+        """Apply the block to x [k, channels, side, side]."""
         active = torch.relu(x)
-        h = grid.convolve(self.first, active)  # changed in place: a convolution's gradient does not need its output
+        # In-place operations are safe here, because a convolution's gradient does not need its output.
+        hidden = grid.convolve(self.first, active)
         if self.pool is not None:
-            h.add_(self.pool(grid.pool(active))[:, :, None, None])
-        return grid.zero_off_board(grid.convolve(self.second, grid.zero_off_board(h).relu_()).add_(x))
+            pooling_bias = self.pool(grid.pool(active))
+            hidden.add_(pooling_bias[:, :, None, None])
+        hidden = grid.zero_off_board(hidden).relu_()
+        residual = grid.convolve(self.second, hidden)
+        return grid.zero_off_board(residual.add_(x))
 
 
 class BoardGrid(nn.Module):
     """Places the cells of a board in a square grid, and convolves and pools there without the off-board padding."""
 
-    mask: Tensor
-    taps: Tensor
-    place: Tensor
-    cell_at: Tensor
+    mask: Tensor  # [1, 1, side, side] 1 on the board, 0 off it
+    taps: Tensor  # [3, 3] 1 for the taps that a convolution uses
+    place: Tensor  # [cells] each cell's index in the flattened grid
+    cell_at: Tensor  # [side * side] the inverse of `place`; the number of cells stands for off the board
 
     def __init__(self, board: Board) -> None:
         super().__init__()
@@ -94,6 +98,7 @@ class BoardGrid(nn.Module):
         taps = torch.ones(3, 3)
         if board.shape.hexagonal:
             taps[0, 0] = taps[2, 2] = 0  # (-1, -1) and (1, 1) are not neighbours on axial coordinates
+
         self.register_buffer("mask", mask.view(1, 1, self.side, self.side), persistent=False)
         self.register_buffer("taps", taps, persistent=False)
         self.register_buffer("place", place, persistent=False)
@@ -103,12 +108,12 @@ class BoardGrid(nn.Module):
         self.folded = False  # True after `Net.freeze`: the weights of masked taps are zero already
 
     def convolve(self, conv: nn.Conv2d, x: Tensor) -> Tensor:
-        """A 3x3 convolution; on hex boards the two taps that are not neighbours of the cell count as zero."""
+        """Apply a 3x3 convolution. On hex boards the two taps that are not neighbours of the cell count as zero."""
         weight = conv.weight * self.taps if self.hexagonal and not self.folded else conv.weight
         return F.conv2d(x, weight, conv.bias, padding=1)
 
     def pool(self, x: Tensor) -> Tensor:
-        """Mean and largest value over the cells, [k, 2 * channels]; x is zero off the board and not negative on it."""
+        """Return the mean and maximum over the cells, [k, 2 * channels]. x must be >= 0, and zero off the board."""
         flat = x.permute(0, 2, 3, 1).flatten(1, 2)
         wide = flat.float() if flat.is_cpu else flat  # the maximum is ten times slower in bf16 on a CPU
         largest = wide.amax(1).to(flat.dtype)
@@ -121,14 +126,14 @@ class BoardGrid(nn.Module):
         return x.mul_(self.mask) if self.hexagonal else x
 
     def to_grid(self, cells: Tensor) -> Tensor:
-        """[k, cells, channels] -> [k, channels, side, side] in channels-last memory, zero off the board."""
+        """Lay [k, cells, channels] out as [k, channels, side, side] in channels-last memory, zero off the board."""
         padded = F.pad(cells, (0, 0, 0, 1))
         rows = padded.index_select(1, self.cell_at)
         grid: Tensor = rows.view(len(cells), self.side, self.side, -1).permute(0, 3, 1, 2)
         return grid
 
     def to_cells(self, x: Tensor) -> Tensor:
-        """[k, channels, side, side] -> [k, cells, channels]."""
+        """Pick the cells [k, cells, channels] out of a grid [k, channels, side, side]."""
         return x.permute(0, 2, 3, 1).flatten(1, 2).index_select(1, self.place)
 
 
@@ -138,13 +143,13 @@ class Stem(nn.Module):
     The convolution is a table lookup from the raw cell fields, without building the planes (input_features.py).
     """
 
-    planes: Tensor
-    start: Tensor
-    last: Tensor
-    pair_field: Tensor
-    pair_value: Tensor
-    count_field: Tensor
-    count_scale: Tensor
+    planes: Tensor  # the planes that each value of each cell field sets
+    start: Tensor  # by cell field: its first row in `planes`
+    last: Tensor  # by cell field: its largest value
+    pair_field: Tensor  # by one-hot feature: the global field that it tests
+    pair_value: Tensor  # by one-hot feature: the value for which it is 1
+    count_field: Tensor  # the global fields that are counts
+    count_scale: Tensor  # the factors that normalise them
 
     def __init__(self, channels: int, scales: list[float], inputs: input_features.CellPlaneTable) -> None:
         super().__init__()
@@ -163,14 +168,15 @@ class Stem(nn.Module):
             self.register_buffer(name, tensor, persistent=False)
 
     def encode_globals(self, values: Tensor) -> Tensor:
-        """Raw global fields [k, fields] -> features [k, GLOBALS]."""
+        """Convert raw global fields [k, fields] to features [k, GLOBALS]."""
         pairs = values.index_select(1, self.pair_field) == self.pair_value
         counts = values.index_select(1, self.count_field) * self.count_scale
         return torch.cat([pairs.to(counts.dtype), counts], 1)
 
     def forward(self, cells: Tensor, vector: Tensor) -> Tensor:
-        """Raw cell fields [k, fields, cells] and global features -> [k, cells, channels]."""
-        rows = torch.minimum(cells[:, : len(self.last)].permute(0, 2, 1), self.last) + self.start
+        """Embed raw cell fields [k, fields, cells] and the global features `vector` as [k, cells, channels]."""
+        fields = cells[:, : len(self.last)].permute(0, 2, 1)  # without the fields of later net versions
+        rows = torch.minimum(fields, self.last) + self.start
         table = self.planes @ self.cells.weight.t()
         summed = F.embedding_bag(rows.reshape(-1, rows.shape[2]), table, mode="sum")
         features: Tensor = summed.view(rows.shape[0], rows.shape[1], -1) + self.globals(vector)[:, None]
@@ -178,16 +184,16 @@ class Stem(nn.Module):
 
 
 class PolicyHead(nn.Module):
-    """Logits of legal ids.
+    """Computes the logits of the legal ids.
 
     PLACE and ELIM ids read a plane at their cell; LINE and REGION ids take the mean of a plane over their cells. RAY
     ids use the product of a source and a destination vector, SPECIAL ids a linear map of the pooled features.
     """
 
-    place_of: Tensor
-    ray_from: Tensor
-    ray_to: Tensor
-    ray_bias: Tensor
+    place_of: Tensor  # by id: where its logit is among a position's outputs
+    ray_from: Tensor  # by ray: its source cell
+    ray_to: Tensor  # by ray: its destination cell
+    ray_bias: Tensor  # by ray: the index of its bias in `reach`
 
     def __init__(self, board: Board, channels: int) -> None:
         super().__init__()
@@ -199,9 +205,10 @@ class PolicyHead(nn.Module):
         self.out = nn.Linear(channels, self.planes + 2 * RAY_WIDTH)
         self.special = nn.Linear(2 * channels, at.SPECIALS)
         self.reach = nn.Parameter(torch.zeros(len(board.directions) * DISTANCES))
-        # each id's index in [cells * planes | specials | 0]; RAY ids read the 0, `_add_ray_logits` adds their logit
-        zero = self.cells * self.planes + at.SPECIALS
-        place = np.full(board.actions.size, zero)
+
+        # A position's outputs are [cells * planes | specials | 0]. RAY ids read the 0 and get their logit later.
+        zero_index = self.cells * self.planes + at.SPECIALS
+        place = np.full(board.actions.size, zero_index)
         channel = 0
         for kind, width in (
             (ActionKind.PLACE, at.PLACE_MAX),
@@ -210,10 +217,12 @@ class PolicyHead(nn.Module):
             (ActionKind.ELIM, 1),
             (ActionKind.REGION, at.REGION_COLOURS),
         ):
-            number = np.arange(self.cells * width)
-            place[first[kind] + number] = number // width * self.planes + channel + number % width
+            offsets = np.arange(self.cells * width)
+            place[first[kind] + offsets] = offsets // width * self.planes + channel + offsets % width
             channel += width
         place[first[ActionKind.SPECIAL] :] = self.cells * self.planes + np.arange(at.SPECIALS)
+
+        # Rays of the same direction and length share a bias.
         lengths = np.diff(board.ray_start)
         distance = np.arange(len(board.ray_to)) - np.repeat(board.ray_start[:-1], lengths)
         bias = board.ray_direction * DISTANCES + np.minimum(distance, DISTANCES - 1)
@@ -222,17 +231,19 @@ class PolicyHead(nn.Module):
             self.register_buffer(name, torch.from_numpy(np.asarray(array, np.int64)), persistent=False)
 
     def forward(self, cells: Tensor, pooled: Tensor, inputs: NetInputs) -> Tensor:
-        """[k, cells, channels] and pooled [k, 2 * channels] -> logits [legal] in float32."""
-        rows = torch.repeat_interleave(inputs.counts, output_size=len(inputs.ids))
-        # slices of the weights, not of the result: the gradient of each slice is as large as the whole
+        """Return float32 logits [legal], given the trunk's `cells` [k, cells, channels] and their pooled features."""
+        rows = torch.repeat_interleave(inputs.counts, output_size=len(inputs.ids))  # the position of each legal id
+        # Slice the weights, not the result, where the gradient of each slice would be as large as the whole.
         planes, ends = (
             F.linear(cells, self.out.weight[part], self.out.bias[part]).float().flatten(1)
             for part in (slice(self.planes), slice(self.planes, None))
         )
         flat = F.pad(torch.cat([planes, self.special(pooled).float()], 1), (0, 1))
+
+        # Look up each id's logit. Rays, lines and regions start from the padded zero.
         ids = inputs.ids.long()
-        member = torch.zeros_like(ids, dtype=torch.bool).index_fill_(0, inputs.member_of, True)  # noqa: FBT003
-        place = self.place_of[ids].masked_fill(member, flat.shape[1] - 1)
+        is_member = torch.zeros_like(ids, dtype=torch.bool).index_fill_(0, inputs.member_of, True)  # noqa: FBT003
+        place = self.place_of[ids].masked_fill(is_member, flat.shape[1] - 1)
         logits = flat.view(-1).index_select(0, rows * flat.shape[1] + place)
         logits = self._add_ray_logits(logits, ends.view(-1, RAY_WIDTH), rows, ids, inputs)
         return self._add_multi_cell_logits(logits, flat, rows, ids, inputs)
@@ -269,12 +280,16 @@ class Net(nn.Module):
         channels = self.arch.channels
         players = key.players
         rings = board.shape.rings_per_player
-        scales = input_features.count_field_divisors(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
+        scales = input_features.count_field_divisors(
+            rings, board.rings_to_win(players), board.territory_to_win(players)
+        )
+
         self.grid = BoardGrid(board)
         self.stem = Stem(channels, scales, input_features.CELL_INPUTS[version])
         self.blocks = nn.ModuleList(
             ResidualBlock(channels, pools=number % POOL_EVERY == 1) for number in range(self.arch.blocks)
         )
+
         self.policy = PolicyHead(board, channels)
         self.hidden = nn.Linear(2 * channels + input_features.GLOBALS, self.arch.value_hidden_width)
         self.win = nn.Linear(self.arch.value_hidden_width, players)
@@ -290,33 +305,39 @@ class Net(nn.Module):
         The net cannot be trained afterwards.
         """
         if self.grid.hexagonal:
-            for conv in (it for it in self.blocks.modules() if isinstance(it, nn.Conv2d)):
-                conv.weight.mul_(self.grid.taps)
+            for module in self.blocks.modules():
+                if isinstance(module, nn.Conv2d):
+                    module.weight.mul_(self.grid.taps)
         self.grid.folded = True
         return self.eval().requires_grad_(requires_grad=False)
 
     def summary(self, pooled: Tensor, vector: Tensor) -> Tensor:
-        """What the win, score and finish heads read, from the pooled trunk and the global features."""
+        """Compute the hidden layer of the win, score and finish heads from the pooled and the global features."""
         hidden = self.hidden(torch.cat([pooled, vector], 1))
         if self.arch.version == 1:
             return torch.relu(hidden)
-        return F.leaky_relu(hidden - hidden.mean(1, keepdim=True), LEAKY_SLOPE)  # centred: not all can drift below zero
+        # Centring keeps the units from all drifting below zero.
+        return F.leaky_relu(hidden - hidden.mean(1, keepdim=True), LEAKY_SLOPE)
 
     def forward(self, inputs: NetInputs, *, auxiliary: bool = False, trunk: TrunkFn | None = None) -> NetOutputs:
-        """Evaluate positions; heads for training are computed only if `auxiliary`. `trunk` is used instead of ours."""
+        """Evaluate positions.
+
+        The heads for training are computed only with `auxiliary`. If `trunk` is given, it replaces `Net.trunk`.
+        """
         vector = self.stem.encode_globals(inputs.globals)
-        cells, pooled = (trunk or self.trunk)(self.grid.to_grid(self.stem(inputs.cells, vector)))
+        run_trunk = trunk or self.trunk
+        cells, pooled = run_trunk(self.grid.to_grid(self.stem(inputs.cells, vector)))
         return self.heads(cells, pooled, vector, inputs, auxiliary=auxiliary)
 
     def trunk(self, x: Tensor) -> tuple[Tensor, Tensor]:
-        """[k, channels, side, side] -> [k, cells, channels] and the same pooled, [k, 2 * channels]."""
+        """Run the blocks on a grid. Return the cells [k, cells, channels] and pooled features [k, 2 * channels]."""
         for block in self.blocks:
             x = block(x, self.grid)
         x = torch.relu(x)
         return self.grid.to_cells(x), self.grid.pool(x)
 
     def heads(self, cells: Tensor, pooled: Tensor, vector: Tensor, inputs: NetInputs, *, auxiliary: bool) -> NetOutputs:
-        """Apply the heads to the trunk's output [k, cells, channels], the same pooled, and the global features."""
+        """Apply the heads to the two results of `trunk` and the global features `vector`."""
         hidden = self.summary(pooled, vector)
         players = self.key.players
         return NetOutputs(

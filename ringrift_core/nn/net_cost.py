@@ -13,10 +13,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.architecture_presets import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
 
-PLANES = {1: 58, 2: 107}  # of a cell by net version, as input_features.py defines them
+PLANES = {1: 58, 2: 107}  # input planes per cell, by net version, as input_features.py defines them
 GLOBALS = 65  # features of the whole position
-TAPS = 9  # of a convolution
-WEIGHT_BYTES = 4  # in a checkpoint
+TAPS = 9  # taps of a 3x3 convolution
+WEIGHT_BYTES = 4  # size of a weight in a checkpoint
 ROUNDED_WEIGHTS_MIN = 1_000_000  # training publishes nets from `small` up rounded to bfloat16
 
 
@@ -41,13 +41,13 @@ def count_parameters(game: str, size: str, version: int = NET_VERSION) -> int:
 
 
 def inference_multiplications(game: str, size: str) -> float:
-    """Multiplications to evaluate a position, to compare sizes and games; hex cells count with nine neighbours too."""
+    """Count the multiplications per position, to compare sizes and games. Hex cells count with nine taps too."""
     return float(sum(layer.inputs * layer.outputs * layer.times for layer in layer_shapes(game, size)))
 
 
 @lru_cache
 def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[LinearLayerShape, ...]:
-    """The layers of a net; RulesError for an unknown game, InvalidArgumentError for an unknown size."""
+    """List a net's layers. Raises RulesError for an unknown game, and InvalidArgumentError for an unknown size."""
     key = ConfigKey.parse(game)
     arch = NetArch.parse(size, version)
     shape = SHAPES[key.board_type]
@@ -58,13 +58,13 @@ def layer_shapes(game: str, size: str, version: int = NET_VERSION) -> tuple[Line
     pools = len(range(1, arch.blocks, POOL_EVERY))
     hidden = arch.value_hidden_width
     return (
-        LinearLayerShape(PLANES[version] + GLOBALS, channels),
-        *[LinearLayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),
-        *[LinearLayerShape(2 * channels, channels)] * pools,
-        LinearLayerShape(channels, planes + 2 * RAY_WIDTH, cells),
-        LinearLayerShape(2 * channels, at.SPECIALS),
+        LinearLayerShape(PLANES[version] + GLOBALS, channels),  # stem
+        *[LinearLayerShape(TAPS * channels, channels, cells)] * (2 * arch.blocks),  # convolutions
+        *[LinearLayerShape(2 * channels, channels)] * pools,  # pooling branches
+        LinearLayerShape(channels, planes + 2 * RAY_WIDTH, cells),  # policy planes
+        LinearLayerShape(2 * channels, at.SPECIALS),  # SPECIAL ids
         LinearLayerShape(0, len(directions) * DISTANCES),  # the biases of rays
-        LinearLayerShape(2 * channels + GLOBALS, hidden),
+        LinearLayerShape(2 * channels + GLOBALS, hidden),  # value head
         LinearLayerShape(hidden, key.players),
         LinearLayerShape(hidden, 2 * key.players, times=0),  # this head and the next ones are for training only
         LinearLayerShape(channels, key.players + 1, times=0),

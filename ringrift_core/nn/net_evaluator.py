@@ -57,10 +57,10 @@ class NetEvaluator:
     device: torch.device = field(default_factory=lambda: torch.device("cpu"))
     dtype: torch.dtype = torch.float32
     batch: int = 256
-    compiled: bool = False  # by torch.compile; on a GPU only
-    may_compile: bool = False  # a job may find out whether that is faster (autotune/compilation.py)
+    compiled: bool = False  # whether torch.compile is used; on a GPU only
+    may_compile: bool = False  # whether a job may measure if compiling is faster (autotune/compilation.py)
     traffic: EvaluationCounters = field(default_factory=EvaluationCounters)
-    tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
+    tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` may have to be more precise
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
     _encoder: PositionEncoder = field(init=False)
     _gpu_backend: "gpu_net.GpuNet | None" = field(init=False, default=None)
@@ -99,19 +99,20 @@ class NetEvaluator:
         return self.dtype if self.dtype.is_floating_point else torch.float32
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Evaluate the positions; InvalidArgumentError when the net is for another board type or number of players."""
+        """Evaluate the positions. Raises InvalidArgumentError if the net is for another game."""
         key = self.net.key
         if (positions.board.board_type, positions.players) != (key.board_type, key.players):
             raise InvalidArgumentError(
                 f"a net for {key} cannot evaluate {positions.board.board_type} with {positions.players} players"
             )
         parts = self._evaluate_in_batches(positions)
+        if not parts:
+            return Evaluation(np.zeros(0, np.float32), np.zeros((0, key.players), np.float32))
         if len(parts) == 1:
             return parts[0]
-        return Evaluation(
-            np.concatenate([part.logits for part in parts]) if parts else np.zeros(0, np.float32),
-            np.concatenate([part.values for part in parts]) if parts else np.zeros((0, key.players), np.float32),
-        )
+        logits = np.concatenate([part.logits for part in parts])
+        values = np.concatenate([part.values for part in parts])
+        return Evaluation(logits, values)
 
     def enable_compilation(self) -> None:
         """Use a compiled net from now on; the next call of `evaluate` compiles it."""
@@ -119,7 +120,7 @@ class NetEvaluator:
         self._gpu_backend = None
 
     def load_weights(self, net: Net, dtype: torch.dtype) -> None:
-        """Continue with another net; InvalidArgumentError unless it has the same game, size and version.
+        """Switch to another net. Raises InvalidArgumentError unless it has the same game, size and version.
 
         On a GPU the weights are copied into the existing tensors, unless the type changes.
         """
@@ -150,7 +151,7 @@ class NetEvaluator:
         cuda_devices.release_memory()
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
-        """The fields of `NetInputs` as arrays."""
+        """Encode positions as one array per field of `NetInputs`."""
         return self._encoder.encode(positions)
 
     def _evaluate_in_batches(self, positions: Positions) -> list[Evaluation]:
@@ -161,7 +162,7 @@ class NetEvaluator:
             except torch.OutOfMemoryError:
                 if self.batch <= BATCH_MIN:
                     raise
-            # after the `except` block, because the exception keeps the tensors of the batch in memory
+            # This follows the `except` block, because the exception keeps the tensors of the batch in memory.
             cuda_devices.release_memory()
             self.batch //= 2
             message = "the GPU is low on memory: evaluating %d positions at a time from now on"
@@ -170,14 +171,17 @@ class NetEvaluator:
     def _evaluate_batch(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
         logits, win = self._run_backend(arrays)
+
         self.traffic.to_device_bytes += sum(array.nbytes for array in arrays.values())
         self.traffic.batches += 1
         self.traffic.positions += len(positions)
         self.traffic.legal += len(logits)
         self.traffic.from_device_bytes += logits.nbytes + win.nbytes
+
+        # The net counts seats from the mover, but an Evaluation starts with seat 1.
         mover = positions.states[positions.rows, at.PLAYER].astype(np.int64) - 1
-        seats = np.arange(positions.players)
-        return Evaluation(logits, np.take_along_axis(win, (seats - mover[:, None]) % positions.players, 1))
+        relative_seats = (np.arange(positions.players) - mover[:, None]) % positions.players
+        return Evaluation(logits, np.take_along_axis(win, relative_seats, 1))
 
     def _run_backend(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
         """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""

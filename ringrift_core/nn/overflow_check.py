@@ -17,7 +17,7 @@ OUTPUT_MAX = 1e30  # far below the limit of float32, since other positions may g
 
 
 def require_finite_outputs(path: Path, net: Net) -> None:
-    """StorageError, which names `path`, if the policy or the value of a net on the CPU overflows."""
+    """Raise a StorageError that names `path` if the policy or the value of a net overflows on the CPU."""
     with torch.no_grad():
         outputs = net(_build_probe_inputs(Board.of(net.key.board_type), net.stem.last.long()))
     if not all(bool((output.abs() < OUTPUT_MAX).all()) for output in (outputs.logits, outputs.win)):
@@ -27,12 +27,12 @@ def require_finite_outputs(path: Path, net: Net) -> None:
 
 
 def _build_probe_inputs(board: Board, field_max: torch.Tensor) -> NetInputs:
-    full = torch.arange(board.cell_count) % (field_max[:, None] + 1)
+    full_board = torch.arange(board.cell_count) % (field_max[:, None] + 1)
     ids = torch.arange(board.actions.size, dtype=torch.int32).repeat(2)
     first = board.actions.first
     no_members = torch.zeros(0, dtype=torch.int64)
     return NetInputs(
-        cells=torch.stack([torch.zeros_like(full), full]).to(torch.int8),
+        cells=torch.stack([torch.zeros_like(full_board), full_board]).to(torch.int8),
         globals=torch.arange(2, dtype=torch.int16)[:, None].repeat(1, len(GLOBAL_FIELDS)),
         counts=torch.full((2,), board.actions.size),
         ids=ids,

@@ -12,7 +12,7 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.game.state_vector import scratch_length
 from ringrift_core.nn.input_features import CELL_INPUTS
-from ringrift_core.nn.kernels import encoding as encode
+from ringrift_core.nn.kernels import encoding
 from ringrift_core.nn.tactics.kernels.features import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions
 
@@ -23,29 +23,31 @@ class PositionEncoder:
     """Converts positions to the arrays that a net takes; reuses its scratch memory between calls."""
 
     def __init__(self, board: Board, version: int = NET_VERSION) -> None:
-        """The arrays serve nets of this version and earlier ones."""
+        """Create an encoder for nets of this version and earlier ones."""
         self._fields = len(CELL_INPUTS[version].fields)
         self._board = board
-        self._w = np.zeros((1, scratch_length(board)), np.int16)
+        self._scratch = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
         scratch_rows = len(board.directions), SCRATCH_ROWS
         self._tactics_scratch = [np.zeros((rows, board.cell_count + 1), np.int64) for rows in scratch_rows]
 
     @property
-    def _g(self) -> Any:  # noqa: ANN401 - as `as_kernel_arg`
-        """Not stored, because without the compiler it is a memoryview, which cannot be pickled."""
+    def _geometry(self) -> Any:  # noqa: ANN401 - as `as_kernel_arg`
+        """The board's kernel array. It is not stored, because uncompiled it is a memoryview, which does not pickle."""
         return jit.as_kernel_arg(self._board.flat)
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
-        """The fields of `NetInputs` as arrays."""
+        """Encode positions as one array per field of `NetInputs`."""
         rows = positions.rows
         ids = positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
-        encode.observe_states(self._g, *(jit.as_kernel_arg(array) for array in (positions.states, rows, cells, values)))
+        kernel_args = [jit.as_kernel_arg(array) for array in (positions.states, rows, cells, values)]
+        encoding.observe_states(self._geometry, *kernel_args)
         if self._fields > len(CELL_FIELDS):
             arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
-            observe_tactics(self._g, *map(jit.as_kernel_arg, arrays))
+            observe_tactics(self._geometry, *map(jit.as_kernel_arg, arrays))
+
         first = self._board.actions.first
         member_of, member_cell = self._line_and_region_cells(positions)
         return {
@@ -59,12 +61,13 @@ class PositionEncoder:
         }
 
     def _line_and_region_cells(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
+        """Return the arrays `member_of` and `member_cell`, retrying with a larger capacity if they do not fit."""
         legal = positions.legal
         while True:
-            of = np.empty(self._capacity, np.int32)
+            member_of = np.empty(self._capacity, np.int32)
             cells = np.empty(self._capacity, np.int32)
-            arrays = (positions.states, positions.rows, self._w, legal.offsets, legal.ids, of, cells)
-            count = encode.list_action_cells(self._g, *(jit.as_kernel_arg(array) for array in arrays))
+            arrays = (positions.states, positions.rows, self._scratch, legal.offsets, legal.ids, member_of, cells)
+            count = encoding.list_action_cells(self._geometry, *(jit.as_kernel_arg(array) for array in arrays))
             if count <= self._capacity:
-                return of[:count], cells[:count]
+                return member_of[:count], cells[:count]
             self._capacity = 2 * count

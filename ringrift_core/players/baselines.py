@@ -33,7 +33,7 @@ class RandomPlayer:
         self._rng = rng
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
-        """A random legal decision for each game."""
+        """Choose a random legal decision for each game."""
         return pick_random_legal_ids(batch.legal(rows), self._rng)
 
 
@@ -41,20 +41,20 @@ class OnePlyPlayer:
     """Chooses the decision with the highest score after one ply, given feature weights; breaks ties at random."""
 
     def __init__(self, name: str, weights: FeatureWeights, rng: np.random.Generator, epsilon: float = 0.0) -> None:
-        """`epsilon` is the share of decisions that are uniformly random instead."""
+        """Create a player that chooses uniformly at random in the share `epsilon` of its decisions."""
         self.name = name
         self._weights = weights
         self._rng = rng
         self._epsilon = epsilon
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
-        """The decisions with the highest scores."""
+        """Choose the decision with the highest score in each game."""
         positions = to_evaluator_input(batch, rows)
-        chosen = argmax_legal_ids(positions.legal, score_positions(self._weights, positions).scores, self._rng)
+        decisions = argmax_legal_ids(positions.legal, score_positions(self._weights, positions).scores, self._rng)
         if self._epsilon > 0.0:
-            stray = self._rng.random(len(rows)) < self._epsilon
-            chosen = np.where(stray, pick_random_legal_ids(positions.legal, self._rng), chosen)
-        return chosen
+            is_random = self._rng.random(len(rows)) < self._epsilon
+            decisions = np.where(is_random, pick_random_legal_ids(positions.legal, self._rng), decisions)
+        return decisions
 
 
 class HeuristicPlayer(OnePlyPlayer):
@@ -82,49 +82,50 @@ class ArgmaxPolicyPlayer:
     """Chooses the decision with the highest policy logit of an evaluator, without search."""
 
     def __init__(self, name: str, evaluator: Evaluator, rng: np.random.Generator, drawn_turns: int = 0) -> None:
-        """In the first `drawn_turns` turns of a game, decisions are sampled from the policy instead."""
+        """Create a player that samples from the policy in the first `drawn_turns` turns of a game."""
         self.name = name
         self._evaluator = evaluator
         self._rng = rng
         self._drawn_turns = drawn_turns
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
-        """The decisions with the highest logits."""
+        """Choose the decision with the highest logit in each game."""
         positions = to_evaluator_input(batch, rows)
         logits = self._evaluator.evaluate(positions).logits
         if self._drawn_turns:
-            early = np.repeat(is_in_first_turns(batch, rows, self._drawn_turns), np.diff(positions.legal.offsets))
+            is_early = np.repeat(is_in_first_turns(batch, rows, self._drawn_turns), np.diff(positions.legal.offsets))
             noise = self._rng.gumbel(size=len(logits)).astype(np.float32)
-            logits = logits + np.where(early, noise, np.float32(0))  # the argmax of the sum is a sample of the softmax
+            # The Gumbel-max trick: the argmax of logits + noise is a sample of the softmax.
+            logits = logits + np.where(is_early, noise, np.float32(0))
         return argmax_legal_ids(positions.legal, logits, self._rng)
 
 
 def is_in_first_turns(batch: GameBatch, rows: IntArray, turns: int) -> npt.NDArray[np.bool_]:
     """Which games are in one of their first `turns` turns, [k]."""
-    early: npt.NDArray[np.bool_] = batch.states[rows, at.TURN] <= turns
-    return early
+    is_early: npt.NDArray[np.bool_] = batch.states[rows, at.TURN] <= turns
+    return is_early
 
 
 def to_evaluator_input(batch: GameBatch, rows: IntArray) -> Positions:
-    """The games in `rows` as input of an evaluator."""
+    """Convert the games in `rows` to the input of an evaluator."""
     states = batch.states[rows]
     return Positions(batch.board, batch.variant.players, states, np.arange(len(rows)), batch.legal(rows))
 
 
 def pick_random_legal_ids(legal: RaggedIds, rng: np.random.Generator) -> IntArray:
-    """One id of each list, all equally likely."""
-    chosen: IntArray = legal.ids[legal.offsets[:-1] + rng.integers(np.diff(legal.offsets))].astype(np.int64)
-    return chosen
+    """Pick one id from each list, uniformly at random."""
+    decisions: IntArray = legal.ids[legal.offsets[:-1] + rng.integers(np.diff(legal.offsets))].astype(np.int64)
+    return decisions
 
 
 def argmax_legal_ids(
     legal: RaggedIds, scores: npt.NDArray[np.int64] | npt.NDArray[np.float32], rng: np.random.Generator
 ) -> IntArray:
-    """The id with the highest score of each list, ties broken at random; no list may be empty."""
+    """Pick the id with the highest score from each list, breaking ties at random. No list may be empty."""
     starts = legal.offsets[:-1]
     sizes = np.diff(legal.offsets)
-    highest = scores == np.repeat(np.maximum.reduceat(scores, starts), sizes)
-    draws = np.where(highest, rng.random(len(scores)), -1.0)
-    chosen = np.flatnonzero(draws == np.repeat(np.maximum.reduceat(draws, starts), sizes))
+    is_highest = scores == np.repeat(np.maximum.reduceat(scores, starts), sizes)
+    draws = np.where(is_highest, rng.random(len(scores)), -1.0)
+    best_indices = np.flatnonzero(draws == np.repeat(np.maximum.reduceat(draws, starts), sizes))
     # several ids of one list can have the same random number: the first one is taken
-    return legal.ids[chosen[np.searchsorted(chosen, starts)]].astype(np.int64)
+    return legal.ids[best_indices[np.searchsorted(best_indices, starts)]].astype(np.int64)

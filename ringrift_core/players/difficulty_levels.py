@@ -23,8 +23,8 @@ class DifficultyLevel:
     """How a level plays in one game, and its strength."""
 
     name: str
-    temperature: float  # of the policy; 0 always takes its best decision
-    sims: int  # of a search, which replaces the temperature; 0: none
+    temperature: float  # temperature of the policy; 0 always takes its best decision
+    sims: int  # simulations per decision; with 0 the level samples from the policy instead
     elo: int
 
 
@@ -53,7 +53,7 @@ LEVELS = {game: _build_levels(game) for game in _PARAMETERS}
 
 
 def find_level(key: ConfigKey, name: str) -> DifficultyLevel:
-    """A level below the champion; InvalidArgumentError for another name."""
+    """Return a level below the champion by its name. Raises InvalidArgumentError for another name."""
     if name not in LEVEL_NAMES:
         raise InvalidArgumentError(f"unknown level {name!r}; choose {', '.join(LEVEL_NAMES)}")
     return LEVELS[str(key)][LEVEL_NAMES.index(name)]

@@ -38,8 +38,8 @@ PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
     "casual": partial(baselines.EpsilonGreedyPlayer, "casual", 0.4),
     "heuristic": baselines.HeuristicPlayer,
 }
-NAME_MAX = 180  # characters of a label, the number of simulations not counted
-LABEL_MAX = 200  # with simulations and options, as stored matches allow
+NAME_MAX = 180  # most characters of the name within a player's label
+LABEL_MAX = 200  # most characters of a whole label, as stored matches allow
 BATCH = 128  # positions per call, for evaluators whose best batch size is not measured
 
 
@@ -48,11 +48,11 @@ class NamedEvaluator:
     """An evaluator with its name and other facts that identify it."""
 
     name: str
-    sha256: str  # of the checkpoint file; for other evaluators, a digest of their behaviour
+    sha256: str  # digest of the checkpoint file, or of the behaviour of an evaluator without one
     evaluator: Evaluator
     batch: int  # positions per call with which it is fastest
-    version: int | None = None  # of a net
-    evaluations: int | None = None  # of a net: positions evaluated by nets in the selfplay before it, if recorded
+    version: int | None = None  # the checkpoint's version; None without a net
+    evaluations: int | None = None  # positions that nets evaluated in the selfplay that led to this net, if recorded
 
     @property
     def device_id(self) -> str:
@@ -75,12 +75,13 @@ class Agent:
 
 
 def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
-    """Create the evaluator with a name; InvalidArgumentError or StorageError if that fails."""
+    """Create an evaluator by its name. Raises InvalidArgumentError or StorageError if that fails."""
     name = names.normalize_player_name(name)
     if name == "random":
         return NamedEvaluator("uniform", names.UNIFORM_DIGEST, UniformEvaluator(), BATCH)
     if name == "heuristic":
         return NamedEvaluator("heuristic-v1", names.HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
+
     path = names.expert_net_path(key, name) if name in names.EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise InvalidArgumentError(
@@ -89,6 +90,7 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
         )
     if name not in names.EXPERTS:
         names.require_net_file(path)
+
     from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
@@ -96,27 +98,29 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
     header = checkpoint.head
     label = name if name in names.EXPERTS else f"{path.stem} v{header.version}"
-    recorded = header.data.get("evaluations")
-    evaluations = recorded if type(recorded) is int and recorded >= 0 else None
+    recorded_count = header.data.get("evaluations")
+    evaluations = recorded_count if type(recorded_count) is int and recorded_count >= 0 else None
     return NamedEvaluator(label, checkpoint.sha256, evaluator, evaluator.batch, header.version, evaluations)
 
 
 def build_player(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
-    """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`; InvalidArgumentError or StorageError if that fails."""
+    """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`. Raises InvalidArgumentError or StorageError on failure."""
     return build_player_and_evaluator(text, key, rng)[0]
 
 
 def build_player_and_evaluator(
     text: str, key: ConfigKey, rng: np.random.Generator
 ) -> tuple[Player, NamedEvaluator | None]:
-    """As `build_player`; also returns the player's evaluator, if it has one."""
+    """Create a player as `build_player` does, and return it with its evaluator, if it has one."""
     name, effort, options = names.parse_player(text)
     if not isinstance(effort, float):
         agent = load_agent(text, key)
         return agent.player(rng), agent.evaluator
-    named = _load_searchable_evaluator(name, key)
-    label = _player_label(named, f"{effort:g}s", options)
-    return SearchPlayer(label, named.evaluator, SIMS_MAX, rng, parse_search_options(options), seconds=effort), named
+    loaded_evaluator = _load_searchable_evaluator(name, key)
+    label = _player_label(loaded_evaluator, f"{effort:g}s", options)
+    settings = parse_search_options(options)
+    player = SearchPlayer(label, loaded_evaluator.evaluator, SIMS_MAX, rng, settings, seconds=effort)
+    return player, loaded_evaluator
 
 
 def load_agent(
@@ -129,7 +133,7 @@ def load_agent(
     device: str = "auto",
     deterministic: bool = False,
 ) -> Agent:
-    """Create the agent `NAME[:SIMS]`; InvalidArgumentError or StorageError if that fails.
+    """Create the agent `NAME[:SIMS]`. Raises InvalidArgumentError or StorageError if that fails.
 
     `net_sims` and the version `search` apply where the text names none. In the first `drawn_turns` turns of a game,
     players with an evaluator sample their decisions instead of taking the best, for experiments that need different
@@ -140,6 +144,8 @@ def load_agent(
         raise InvalidArgumentError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
+
+    # Players of a fixed strength.
     if sims is None and name.startswith(LEVEL_PREFIX):
         expert = load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
         return _create_level_agent(name, key, expert)
@@ -147,28 +153,34 @@ def load_agent(
         expert = load_evaluator(names.EXPERT_V2, key, device=device, deterministic=deterministic)
         return _create_noisy_agent(name, expert)
     if sims is None and name in names.BUILT_IN_PLAYERS:
-        known = names.BUILT_IN_PLAYERS[name]
-        return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
-    named = _load_searchable_evaluator(name, key, device=device, deterministic=deterministic)
-    number = net_sims if sims is None else sims
-    label = _player_label(named, str(number), options)
+        built_in = names.BUILT_IN_PLAYERS[name]
+        return Agent(MatchAgent(name=built_in.label, sha256=built_in.sha256, sims=None), PLAYER_FACTORIES[name])
+
+    # Any other name is that of an evaluator, which plays with a search or by its policy alone.
+    loaded_evaluator = _load_searchable_evaluator(name, key, device=device, deterministic=deterministic)
+    budget = net_sims if sims is None else sims
+    label = _player_label(loaded_evaluator, str(budget), options)
     settings = parse_search_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
-        if number == 0:
-            return baselines.ArgmaxPolicyPlayer(label, named.evaluator, rng, drawn_turns)
-        return SearchPlayer(label, named.evaluator, number, rng, settings, drawn_turns)
+        if budget == 0:
+            return baselines.ArgmaxPolicyPlayer(label, loaded_evaluator.evaluator, rng, drawn_turns)
+        return SearchPlayer(label, loaded_evaluator.evaluator, budget, rng, settings, drawn_turns)
 
     identity = MatchAgent(
-        name=label, sha256=named.sha256, sims=number, version=named.version, evaluations=named.evaluations
+        name=label,
+        sha256=loaded_evaluator.sha256,
+        sims=budget,
+        version=loaded_evaluator.version,
+        evaluations=loaded_evaluator.evaluations,
     )
-    if number:
+    if budget:
         identity = identity.model_copy(update={"search": settings.VERSION, "options": format_search_options(settings)})
-    return Agent(identity, player, named)
+    return Agent(identity, player, loaded_evaluator)
 
 
 def with_search(agent: Agent, identity: MatchAgent) -> Agent:
-    """An agent that shares another's evaluator, and searches as `identity` says."""
+    """Return an agent that shares the evaluator of `agent`, but has the budget and settings of `identity`."""
     if identity == agent.identity or agent.evaluator is None or not identity.sims:
         return agent
     settings = parse_search_options(identity.options, identity.search)
@@ -176,8 +188,8 @@ def with_search(agent: Agent, identity: MatchAgent) -> Agent:
     return Agent(identity, player, agent.evaluator)
 
 
-def _player_label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
-    return ":".join([named.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
+def _player_label(loaded_evaluator: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
+    return ":".join([loaded_evaluator.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
 
 
 def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
@@ -188,7 +200,7 @@ def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Ag
 
 
 def _create_noisy_agent(name: str, expert: NamedEvaluator) -> Agent:
-    """An agent that errs as a weak net does: it has the full search, and misjudges positions."""
+    """Create an agent that errs as a weak net does: it has the full search, and misjudges positions."""
     sigma = names.NOISY_EXPERTS[name]
 
     def player(rng: np.random.Generator) -> Player:

@@ -88,8 +88,8 @@ GAIN_MAX = 20_000  # limits the gain in score that counts for the value of a pos
 class HeuristicScores:
     """Integer scores of k positions and of their legal decisions."""
 
-    scores: IntArray  # [legal ids] of each decision, for the agent that decides, in the order of `Positions.legal`
-    values: IntArray  # [k, players] of the position, for each seat
+    scores: IntArray  # [legal ids] each decision's score for the deciding agent, in the order of `Positions.legal`
+    values: IntArray  # [k, players] the position's score for each seat
 
 
 def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicScores:
@@ -105,14 +105,14 @@ def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicS
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(positions.rows),
         jit.as_kernel_arg(table),
-        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
-        jit.as_kernel_arg(np.zeros(states.shape[1], np.int16)),
-        jit.as_kernel_arg(np.zeros(board.actions.size, np.uint16)),
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),  # scratch
+        jit.as_kernel_arg(np.zeros(states.shape[1], np.int16)),  # trial
+        jit.as_kernel_arg(np.zeros(board.actions.size, np.uint16)),  # out
         jit.as_kernel_arg(ids),
         jit.as_kernel_arg(positions.legal.offsets),
         jit.as_kernel_arg(scores),
         jit.as_kernel_arg(values),
-        jit.as_kernel_arg(np.zeros((3, 4), np.int64)),
+        jit.as_kernel_arg(np.zeros((3, 4), np.int64)),  # sums
     )
     return HeuristicScores(scores, values[:, : positions.players])
 
@@ -121,14 +121,16 @@ class HeuristicEvaluator:
     """heuristic-v1 as an evaluator for the search: turns its scores into probabilities with fixed temperatures."""
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Logits from the decisions' scores; values as a softmax of the seats' scores after the best decision."""
-        scored = score_positions(HEURISTIC_V1, positions)
-        scores = scored.scores.astype(np.float64)
-        highest = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
-        logits = (scores - np.repeat(highest, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
+        """Return logits from the decisions' scores, and values from the seats' scores after the best decision."""
+        heuristic_scores = score_positions(HEURISTIC_V1, positions)
+        scores = heuristic_scores.scores.astype(np.float64)
+        best_scores = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
+        logits = (scores - np.repeat(best_scores, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
+
+        # The values are a softmax over the seats.
         rings = positions.board.shape.rings_per_player
         temperature = VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
-        seat_values = values_after_best_move(positions, scored.values, highest) / temperature
+        seat_values = values_after_best_move(positions, heuristic_scores.values, best_scores) / temperature
         odds = np.exp(seat_values - seat_values.max(axis=1, keepdims=True)) if len(positions) else seat_values
         values = odds / odds.sum(axis=1, keepdims=True)
         return Evaluation(np.maximum(logits, LOGIT_MIN).astype(np.float32), values.astype(np.float32))
@@ -137,7 +139,7 @@ class HeuristicEvaluator:
 def values_after_best_move(
     positions: Positions, values: IntArray, highest: npt.NDArray[np.float64]
 ) -> npt.NDArray[np.float64]:
-    """Values [k, players] of the positions, with the mover's value changed by what its best decision gains.
+    """Return the seats' scores [k, players], with the gain of the best decision added to the mover's.
 
     The score of a decision is twice the mover's value minus the best and the mean value of its opponents
     (kernels/lookahead.py), so half of the gain in score is added to the mover's value.
@@ -145,10 +147,12 @@ def values_after_best_move(
     seat_values = values.astype(np.float64)
     rows = np.arange(len(seat_values))
     mover = positions.states[positions.rows, at.PLAYER].astype(np.int64) - 1
-    others = seat_values.copy()
-    others[rows, mover] = 0
-    mean = others.sum(axis=1) / (positions.players - 1)
-    others[rows, mover] = -np.inf
-    standing = 2 * seat_values[rows, mover] - others.max(axis=1, initial=-np.inf) - mean
-    seat_values[rows, mover] += np.clip(highest - standing, -GAIN_MAX, GAIN_MAX) / 2
+
+    # Score the present position in the same way as a decision.
+    opponents = seat_values.copy()
+    opponents[rows, mover] = 0
+    opponent_mean = opponents.sum(axis=1) / (positions.players - 1)
+    opponents[rows, mover] = -np.inf
+    current_score = 2 * seat_values[rows, mover] - opponents.max(axis=1, initial=-np.inf) - opponent_mean
+    seat_values[rows, mover] += np.clip(highest - current_score, -GAIN_MAX, GAIN_MAX) / 2
     return seat_values

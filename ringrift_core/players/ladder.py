@@ -13,12 +13,12 @@ from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT
 
 TABLE_FILE = Path(__file__).with_name("ladder.csv")
 LADDER_SEARCH = 2  # the search version of all rungs and rated nets
-REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # its Elo defines the scale, so it has no error
+REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # the player whose Elo defines the scale, and so has no error
 
 
 @dataclass(frozen=True, slots=True)
 class RatedPlayer:
-    """A line of the table."""
+    """A player's fixed rating in one game: a line of ladder.csv."""
 
     name: str  # as `ringrift match` takes it
     elo: int

@@ -16,12 +16,12 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.text_normalization import normalize_keyword
 
-LEVEL_PREFIX = "level:"  # of levels among the names of players, where `beginner` alone is another one
+LEVEL_PREFIX = "level:"  # `level:beginner` is a level, while `beginner` is a different player
 VERSION_OPTION = "search"
-HIDDEN_FIELDS = frozenset({"cache_entries"})  # have no effect on decisions
-INTEGER_MAX = 1024  # integer options size arrays
+HIDDEN_FIELDS = frozenset({"cache_entries"})  # settings that are not options, since they do not affect decisions
+INTEGER_MAX = 1024  # limit of integer options, which determine the size of arrays
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
-UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # of UniformEvaluator
+UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # identifies UniformEvaluator
 NET_FREE_DIGESTS = frozenset({HEURISTIC_V1_DIGEST, UNIFORM_DIGEST})  # evaluators that are not nets
 SIMS_MAX = 100_000
 SECONDS_MAX = 3600.0
@@ -57,7 +57,8 @@ EXPERTS = (EXPERT, *VERSIONED_EXPERTS)
 NOISY_EXPERTS = {f"{EXPERT_V2}-noise{sigma}": sigma for sigma in (1, 2, 3)}
 NETS_FOLDER = Path(__file__).with_name("nets")
 _NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS, *NOISY_EXPERTS])
-NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")  # not a file; with its effort
+# Matches a player that is not a file, with an optional effort.
+NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
 
 
@@ -82,7 +83,7 @@ def normalize_player_name(text: str) -> str:
 
 
 def require_net_file(path: Path) -> Path:
-    """The path of a net that a user typed; StorageError with advice if no such file exists."""
+    """Return a net's path unchanged. Raises a StorageError with advice if the file does not exist."""
     try:
         path.stat()
     except FileNotFoundError:
@@ -94,23 +95,23 @@ def require_net_file(path: Path) -> Path:
 
 
 def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
-    """The file of one of the EXPERTS; they share it in games whose net has not been replaced."""
+    """Return the file of one of the EXPERTS. Versions share a file in games whose net has not been replaced."""
     # A net that is replaced keeps the last version that had it in its file name.
     versions = () if name == EXPERT else VERSIONED_EXPERTS[VERSIONED_EXPERTS.index(name) :]
-    replaced = (NETS_FOLDER / f"{key}{version.removeprefix(EXPERT)}.pth" for version in versions)
-    return next((path for path in replaced if path.exists()), NETS_FOLDER / f"{key}.pth")
+    versioned_paths = (NETS_FOLDER / f"{key}{version.removeprefix(EXPERT)}.pth" for version in versions)
+    return next((path for path in versioned_paths if path.exists()), NETS_FOLDER / f"{key}.pth")
 
 
 def net_file_path(typed: Path, key: ConfigKey) -> Path:
-    """The file that a user means: an existing one, or else that of one of the EXPERTS."""
+    """Resolve a typed path. The name of one of the EXPERTS means its net, unless a file has that name."""
     name = normalize_keyword(str(typed))
     return expert_net_path(key, name) if name in EXPERTS and not typed.is_file() else typed
 
 
 def parse_player(text: str) -> PlayerSpec:
-    """Split a player's text into its parts; InvalidArgumentError if the effort or an option is invalid."""
+    """Split a player's text into its parts. Raises InvalidArgumentError if the effort or an option is invalid."""
     player, options = _split_options(text)
-    parse_search_options(options)
+    parse_search_options(options)  # only to validate them
     name, effort = _split_name_and_budget(player)
     if _split_options(name)[1]:
         raise InvalidArgumentError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
@@ -123,19 +124,21 @@ def parse_player(text: str) -> PlayerSpec:
 
 
 def parse_search_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
-    """The settings that `NAME=VALUE` texts select; InvalidArgumentError for a bad or repeated name or a bad value."""
+    """Build search settings from `NAME=VALUE` texts. Raises InvalidArgumentError for a bad or repeated option."""
     values: dict[str, str] = {}
     for name, _, value in (option.partition("=") for option in options):
         if name in values:
             raise InvalidArgumentError(f"the search option {name} is given twice")
         values[name] = value
+
     version = values.pop(VERSION_OPTION, str(default_version))
-    if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
+    versions = [str(number) for number in range(1, NEWEST_SEARCH + 1)]
+    if version not in versions:
         raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
+
     defaults = default_settings(int(version))
-    types = {
-        name: kind for name, kind in type(defaults).__annotations__.items() if name in _settings_to_options(defaults)
-    }
+    option_names = _settings_to_options(defaults).keys()
+    types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in option_names}
     changes: dict[str, Any] = {}
     for name, value in values.items():
         if name not in types:
@@ -147,14 +150,14 @@ def parse_search_options(options: Sequence[str], default_version: int = NEWEST_S
 
 
 def format_search_options(settings: AnySettings) -> tuple[str, ...]:
-    """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
+    """Return `NAME=VALUE` for each setting that differs from its version's default, sorted by name."""
     defaults = _settings_to_options(default_settings(settings.VERSION))
     values = sorted(_settings_to_options(settings).items())
     return tuple(f"{name}={value}".removesuffix(".0") for name, value in values if value != defaults[name])
 
 
 def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
-    """The text before the search options, and these in normal form; an existing file's name has none."""
+    """Split the search options off a player's text, and normalise them. An existing file's name is not split."""
     options: tuple[str, ...] = ()
     while match := re.fullmatch("(.+)[:\uff1a](.+)", text):
         option = re.sub(" ?= ?", "=", normalize_keyword(match[2]))
@@ -172,19 +175,19 @@ def _split_name_and_budget(text: str) -> tuple[str, int | float | None]:
             f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "
             "optionally followed by :SIMS (the number of simulations)"
         )
-    name, whole, part, unit = match.groups()
-    if whole is None:
+    name, digits, fraction, unit = match.groups()
+    if digits is None:
         return name, None
     if unit:
-        seconds = float(whole + (part or ""))
+        seconds = float(digits + (fraction or ""))
         if not 0 < seconds <= SECONDS_MAX:
             raise InvalidArgumentError(f"{text!r}: the search time must be above 0 and at most {SECONDS_MAX:g} seconds")
         return name, seconds
-    if part or int(whole) > SIMS_MAX:
+    if fraction or int(digits) > SIMS_MAX:
         raise InvalidArgumentError(
             f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s"
         )
-    return name, int(whole)
+    return name, int(digits)
 
 
 def _settings_to_options(settings: AnySettings) -> dict[str, float]:

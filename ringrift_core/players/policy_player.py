@@ -27,14 +27,14 @@ class PolicySamplingPlayer:
         self._rng = rng
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
-        """A plausible decision for each game."""
+        """Sample a plausible decision for each game."""
         positions = to_evaluator_input(batch, rows)
         logits = self._evaluator.evaluate(positions).logits
         return sample_plausible(positions.legal, logits, self._temperature, self._rng)
 
 
 def create_level_player(level: DifficultyLevel, expert: Evaluator, rng: np.random.Generator) -> Player:
-    """The player of a level, given the expert's net for its game."""
+    """Create the player of a level, given the expert's net for its game."""
     name = f"{LEVEL_PREFIX}{level.name}"
     if level.sims:
         return SearchPlayer(name, expert, level.sims, rng, default_settings(LEVEL_SEARCH))
@@ -42,8 +42,8 @@ def create_level_player(level: DifficultyLevel, expert: Evaluator, rng: np.rando
 
 
 def sample_plausible(legal: RaggedIds, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
-    """One id of each list, sampled from softmax(logits / temperature) over the plausible ones; 0 takes the best."""
-    highest = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
-    noisy = logits + temperature * rng.gumbel(size=len(logits))
-    is_plausible = logits >= highest + log(PLAUSIBLE_PRIOR_MIN)
-    return argmax_legal_ids(legal, np.where(is_plausible, noisy, -np.inf).astype(np.float32), rng)
+    """Sample a plausible id from each list by softmax(logits / temperature). Temperature 0 takes the best."""
+    best_logits = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
+    noisy_logits = logits + temperature * rng.gumbel(size=len(logits))  # the Gumbel-max trick
+    is_plausible = logits >= best_logits + log(PLAUSIBLE_PRIOR_MIN)
+    return argmax_legal_ids(legal, np.where(is_plausible, noisy_logits, -np.inf).astype(np.float32), rng)

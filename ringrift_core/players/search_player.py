@@ -15,8 +15,8 @@ from ringrift_core.search.search_limit import SearchLimit
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 
 SLOTS_MAX = 256  # games searched at once
-GPU_SLOTS_MAX = 512  # the same on a GPU: all games that a series plays at once there
-TIMED_SLOTS_MAX = 16  # the same by time: such searches may be long, and their trees large
+GPU_SLOTS_MAX = 512  # a GPU searches all games that a series plays at once
+TIMED_SLOTS_MAX = 16  # timed searches may be long, and their trees large
 
 
 class SearchPlayer:
@@ -32,9 +32,10 @@ class SearchPlayer:
         drawn_turns: int = 0,
         seconds: float | None = None,
     ) -> None:
-        """With `seconds` a search has at most `sims` simulations, and lasts about that long for each game.
+        """Create a player that searches with `sims` simulations per decision.
 
-        In the first `drawn_turns` turns of a game, decisions are sampled from the search's policy instead.
+        If `seconds` is given, a search lasts about that long per game, and `sims` is only an upper limit. In the first
+        `drawn_turns` turns of a game, decisions are sampled from the search's policy target.
         """
         self.name = name
         self._evaluator = evaluator
@@ -46,27 +47,27 @@ class SearchPlayer:
         self._settings = settings or default_settings(NEWEST_SEARCH)
         self._drawn_turns = drawn_turns
         self._search: BatchedSearch | None = None
-        self.last_summary: RootSummary | None = None  # at the latest call, in the first of its games
+        self.last_summary: RootSummary | None = None  # the search of the first game in the latest call of `choose`
 
     def can_run_concurrently(self, other: Self) -> bool:
-        """Whether both should choose at once, in two threads: they wait for a GPU, and share no state."""
+        """Whether two players gain from choosing in parallel threads: both wait for a GPU, and they share no state."""
         is_separate = self._evaluator is not other._evaluator and self._rng is not other._rng
         is_timed = self._limit.seconds is not None or other._limit.seconds is not None
         return self._on_gpu and other._on_gpu and is_separate and not is_timed
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
-        """The best decision of each game, [k]."""
+        """Search each game in `rows`, and return the chosen decisions, [k]."""
         chosen = np.zeros(len(rows), np.int64)
         for first in range(0, len(rows), self._slots_max):
-            part = rows[first : first + self._slots_max]
-            search = self._get_or_create_search(batch, len(part))
-            slots = np.arange(len(part))
-            seeds = self._rng.integers(1, LEHMER_MODULUS, len(part))
-            roots = self._limit.run_search(search, self._evaluator, slots, batch.states[part], seeds)
+            chunk = rows[first : first + self._slots_max]
+            search = self._get_or_create_search(batch, len(chunk))
+            slots = np.arange(len(chunk))
+            seeds = self._rng.integers(1, LEHMER_MODULUS, len(chunk))
+            roots = self._limit.run_search(search, self._evaluator, slots, batch.states[chunk], seeds)
             if first == 0:
-                self.last_summary = summarize_root(search, roots, 0, 0)
-            early = is_in_first_turns(batch, part, self._drawn_turns)
-            chosen[first : first + self._slots_max] = np.where(early, roots.drawn, roots.best)
+                self.last_summary = summarize_root(search, roots, i=0, slot=0)
+            is_early = is_in_first_turns(batch, chunk, self._drawn_turns)
+            chosen[first : first + self._slots_max] = np.where(is_early, roots.drawn, roots.best)
         return chosen
 
     def _get_or_create_search(self, batch: GameBatch, games: int) -> BatchedSearch:

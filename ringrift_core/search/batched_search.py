@@ -31,8 +31,9 @@ from ringrift_core.search.kernels.graph_simulations import EXCLUDED_LOGIT
 from ringrift_core.search.principal_variation import RootBranch
 
 NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
-NOT_STARTED = -1
+NOT_STARTED = -1  # the budget of a slot in which no search has begun
 SUMMARY_DECISIONS = 8  # most decisions in a RootSummary
+SUMMARY_DIGITS = 4  # decimal places of its probabilities
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,33 +77,45 @@ class BatchedSearch(ABC):
         self.board = board
         self.players = players
         self.slots = slots
-        self._g = jit.as_kernel_arg(board.flat)
-        self._w = np.zeros((1, scratch_length(board)), np.int16)
+
+        # Arguments and scratch memory of the rules.
+        self._geometry = jit.as_kernel_arg(board.flat)
+        self._scratch = np.zeros((1, scratch_length(board)), np.int16)
         self._out: Uint16Array = np.zeros(board.actions.size, np.uint16)
+
         self._counters = np.zeros(tree_arrays.COUNTERS, np.int64)
         self._batches = 0
         self._batch_slots = 0
+
+        # The buffers into which kernels write a batch of leaves.
         self._leaves = np.zeros(batch_max, np.int64)
         self._offsets = np.zeros(batch_max + 1, np.int64)
         self._ids: Uint16Array = np.zeros(batch_max * board.actions.size, np.uint16)
-        self._pending_slots = np.zeros(0, np.int64)  # of the leaves collected last, until they are evaluated
-        self._pending_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
+
+        # The batch that waits for its evaluation. Leaves are kept by slot and node, since rows change when trees grow.
+        self._pending_slots = np.zeros(0, np.int64)
+        self._pending_nodes = np.zeros(0, np.int64)
         self._pending_legal = RaggedIds(self._ids[:0], self._offsets[:1])
-        self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
+
+        # By slot: the logits given to `restrict_root`, and the evaluator number to restore afterwards.
+        self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}
         self._restriction_count = 0
+
         self._slot = np.zeros((slots, slot_columns), np.int32)
-        self._slot[:, tree_arrays.BUDGET] = NOT_STARTED  # until a search has begun in the slot
+        self._slot[:, tree_arrays.BUDGET] = NOT_STARTED
         self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
-        self._nodes = 0  # capacity of a slot
+        self._nodes = 0  # how many nodes each slot can hold
         self._states: Int16Array = np.zeros((0, state_length(board, players)), np.int16)  # [slots * nodes, words]
 
     def __copy__(self) -> Self:
         return deepcopy(self)
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        """Copying and pickling turn views of the trees into separate arrays, so they are made again."""
+        """Restore a copied or unpickled search, and recreate the views that copying turned into separate arrays."""
         vars(self).update(state)
-        self._g = jit.as_kernel_arg(self.board.flat)  # a copy is writable, for which kernels would be compiled again
+        self._geometry = jit.as_kernel_arg(
+            self.board.flat
+        )  # a copy is writable, for which kernels would be compiled again
         self._bind_kernel_arrays()
 
     @abstractmethod
@@ -127,14 +140,15 @@ class BatchedSearch(ABC):
         `noise` adds Gumbel noise at the root. `judges` numbers the evaluator of each slot: the cache keeps evaluations
         with different numbers apart. Invalid arguments raise a RulesError and start nothing.
         """
-        self._reset_slots(slots, states, budgets, seeds, self._check_begin_args(slots, states, budgets, seeds))
+        decisions_max = self._check_begin_args(slots, states, budgets, seeds)
+        self._reset_slots(slots, states, budgets, seeds, decisions_max)
         self._slot[slots, tree_arrays.BUDGET] = budgets
         self._slot[slots, tree_arrays.NOISE] = noise
         self._slot[slots, tree_arrays.EVALUATOR] = judges
         self._restrictions = {slot: entry for slot, entry in self._restrictions.items() if slot not in slots}
 
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
-        """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
+        """Limit a root to the decisions in `logits`, which replace the evaluator's. Call it once, after `begin`."""
         self._restrictions[slot] = logits, int(self._slot[slot, tree_arrays.EVALUATOR])
         self._restriction_count += 1
         # An evaluator number of its own keeps the root from sharing a cache entry with other searches.
@@ -157,28 +171,34 @@ class BatchedSearch(ABC):
     def feed_evaluation(self, evaluation: Evaluation) -> None:
         """Accept the evaluation of the positions that the last `collect_positions` returned.
 
-        InvalidArgumentError when its shapes do not fit these positions or a number is not finite.
+        Raises InvalidArgumentError if its shapes do not fit these positions or a number is not finite.
         """
         pending = self._pending_slots
         legal = self._pending_legal
-        expected = (len(legal.ids),), (len(pending), self.players)
-        found = evaluation.logits.shape, evaluation.values.shape
-        if found != expected:
+        expected_shapes = (len(legal.ids),), (len(pending), self.players)
+        shapes = evaluation.logits.shape, evaluation.values.shape
+        if shapes != expected_shapes:
             raise InvalidArgumentError(
-                f"the evaluator returned policy and value arrays with shapes {found}; expected {expected}"
+                f"the evaluator returned policy and value arrays with shapes {shapes}; expected {expected_shapes}"
             )
         if not (np.isfinite(evaluation.logits).all() and np.isfinite(evaluation.values).all()):
             raise InvalidArgumentError("an evaluation is NaN or infinite; the net that produced it is broken")
+
         values = np.zeros((len(pending), tree_arrays.AGENTS_MAX), np.float32)
         values[:, : self.players] = evaluation.values
         logits = np.ascontiguousarray(evaluation.logits, np.float32)
-        restricted = [slot for slot in self._restrictions if self._slot[slot, tree_arrays.WAITING] and slot in pending]
-        if restricted:
-            logits = self._replace_root_logits(logits, restricted)
+        restricted_slots = [
+            slot for slot in self._restrictions if self._slot[slot, tree_arrays.WAITING] and slot in pending
+        ]
+        if restricted_slots:
+            logits = self._replace_root_logits(logits, restricted_slots)
         self._feed_leaves(logits, values)
-        for slot in restricted:
+
+        # Only the root is restricted, so later positions share the cache with other searches again.
+        for slot in restricted_slots:
             _, self._slot[slot, tree_arrays.EVALUATOR] = self._restrictions.pop(slot)
-        self._pending_slots, self._pending_legal = pending[:0], RaggedIds(legal.ids[:0], legal.offsets[:1])
+        self._pending_slots = pending[:0]
+        self._pending_legal = RaggedIds(legal.ids[:0], legal.offsets[:1])
 
     def run(self, evaluator: Evaluator, slots: IntArray) -> RootResults:
         """Finish the searches in `slots` with one evaluator and return their results."""
@@ -198,8 +218,8 @@ class BatchedSearch(ABC):
         pending = self._pending_slots.tolist()
         for slot in slots:
             i = pending.index(slot)
-            allowed, _ = self._restrictions[slot]
-            root_logits = [allowed.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
+            allowed_logits, _ = self._restrictions[slot]
+            root_logits = [allowed_logits.get(decision, EXCLUDED_LOGIT) for decision in legal[i].tolist()]
             logits[legal.offsets[i] : legal.offsets[i + 1]] = root_logits
         return logits
 
@@ -207,15 +227,15 @@ class BatchedSearch(ABC):
 
     @abstractmethod
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
+        """End searches before their budget is spent. Call it after `feed_evaluation`, when no leaf is waiting."""
 
     @abstractmethod
     def finished(self, slots: IntArray) -> IntArray:
-        """Those of `slots` whose searches are over."""
+        """Return those of `slots` whose searches are over."""
 
     @abstractmethod
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; PreconditionError when one is not finished."""
+        """Return the results of the searches in `slots`. Raises PreconditionError if one is not finished."""
 
     @abstractmethod
     def prior(self, slot: int) -> Float32Array:
@@ -223,13 +243,13 @@ class BatchedSearch(ABC):
 
     @abstractmethod
     def root_branches(self, slot: int) -> dict[int, RootBranch]:
-        """What each visited decision of a slot's root leads to."""
+        """Return the visits, values and principal variation of each visited decision of a slot's root."""
 
     @abstractmethod
     def _reset_slots(
         self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int
     ) -> None:
-        """Grow the trees for searches whose roots have up to so many decisions, and reset their slots."""
+        """Reset slots for new searches, growing the trees if needed. No root has more than `decisions` decisions."""
 
     @abstractmethod
     def _collect_leaves(self, slots: IntArray) -> int:
@@ -242,19 +262,20 @@ class BatchedSearch(ABC):
     # ---- arguments ----
 
     def _check_begin_args(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray) -> int:
-        """Return the largest number of decisions in one of the states."""
+        """Validate the arguments of `begin`, and return the largest number of legal decisions in any of the states."""
         self._validate_slot_indices(slots)
-        k = len(slots)
-        if states.shape != (k, self._states.shape[1]) or budgets.shape != (k,) or seeds.shape != (k,):
-            raise InvalidArgumentError(f"each of the {k} slots needs a game state, a budget and a seed")
-        if len(np.unique(slots)) != k:
+        count = len(slots)
+        if states.shape != (count, self._states.shape[1]) or budgets.shape != (count,) or seeds.shape != (count,):
+            raise InvalidArgumentError(f"each of the {count} slots needs a game state, a budget and a seed")
+        if len(np.unique(slots)) != count:
             raise PreconditionError("a slot can run only one search at a time")
-        if k and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
+        if count and (budgets.min() < 0 or seeds.min() < 1 or seeds.max() >= LEHMER_MODULUS):
             raise InvalidArgumentError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
+
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
-        counts = np.zeros(k, np.int64)
-        arrays = (jit.as_kernel_arg(array) for array in (rows, self._w, self._out, counts))
-        if tree_simulations.count_legal_decisions(self._g, *arrays) < 2:
+        counts = np.zeros(count, np.int64)
+        arrays = (jit.as_kernel_arg(array) for array in (rows, self._scratch, self._out, counts))
+        if tree_simulations.count_legal_decisions(self._geometry, *arrays) < 2:
             raise InvalidArgumentError(
                 "a search needs a position with a choice: play forced decisions first, and do not search a "
                 "finished game"
@@ -278,38 +299,38 @@ class BatchedSearch(ABC):
     # ---- arrays ----
 
     def _allocate_trees(self, shapes: Mapping[str, tuple[tuple[int, ...], Any]]) -> None:
-        """Give each slot arrays of these shapes and types in `_trees`, with the content of the smaller ones."""
+        """Grow the arrays in `_trees` to these shapes and types per slot, keeping their content."""
         for name, (shape, kind) in shapes.items():
-            before = self._trees.get(name)
-            if before is None or before.shape[1:] != shape:
+            old_array = self._trees.get(name)
+            if old_array is None or old_array.shape[1:] != shape:
                 self._trees[name] = np.zeros((self.slots, *shape), kind)
-                if before is not None:
-                    self._copy_started_slots(before, self._trees[name])
+                if old_array is not None:
+                    self._copy_started_slots(old_array, self._trees[name])
 
-    def _copy_started_slots(self, before: npt.NDArray[Any], larger: npt.NDArray[Any]) -> None:
+    def _copy_started_slots(self, old_array: npt.NDArray[Any], new_array: npt.NDArray[Any]) -> None:
         """Copy the rows of slots in which a search has begun; the others take no memory until they are written to."""
         for slot in np.flatnonzero(self._slot[:, tree_arrays.BUDGET] != NOT_STARTED):
-            larger[slot][tuple(slice(length) for length in before.shape[1:])] = before[slot]
+            old_extent = tuple(slice(length) for length in old_array.shape[1:])
+            new_array[slot][old_extent] = old_array[slot]
 
 
 def allocate_cache(entries: int, logits: int) -> EvaluationCache:
-    """An empty cache for so many evaluations, with capacity for so many logits in all."""
-    arrays = (
-        np.zeros(entries, np.int64),
-        np.zeros((entries, 2), np.int64),
-        np.zeros((entries, tree_arrays.AGENTS_MAX), np.float32),
-        np.zeros(logits, np.float32),
-        np.zeros(1, np.int64),
+    """Allocate an empty cache for `entries` evaluations with a total of `logits` logits."""
+    return EvaluationCache(
+        keys=jit.as_kernel_arg(np.zeros(entries, np.int64)),
+        places=jit.as_kernel_arg(np.zeros((entries, 2), np.int64)),
+        values=jit.as_kernel_arg(np.zeros((entries, tree_arrays.AGENTS_MAX), np.float32)),
+        logits=jit.as_kernel_arg(np.zeros(logits, np.float32)),
+        head=jit.as_kernel_arg(np.zeros(1, np.int64)),
     )
-    return EvaluationCache(*(jit.as_kernel_arg(array) for array in arrays))
 
 
 def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
-    """What the search in `slot` found, whose results are number `i` of `roots`."""
+    """Summarise the search in `slot`, whose results are entry `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
     visits = roots.visits[first:last]
     prior = search.prior(slot)
     order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
     ids = roots.legal.ids[first:last]
-    top = [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order]
-    return RootSummary([round(float(value), 4) for value in roots.values[i]], top)
+    top = [(int(ids[index]), round(float(prior[index]), SUMMARY_DIGITS), int(visits[index])) for index in order]
+    return RootSummary([round(float(value), SUMMARY_DIGITS) for value in roots.values[i]], top)

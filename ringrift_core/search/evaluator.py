@@ -54,7 +54,7 @@ class UniformEvaluator:
     """Rates all decisions of a position equally, and all seats as equally likely to win."""
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Equal logits and equal values."""
+        """Return equal logits and equal values."""
         return Evaluation(
             np.zeros(len(positions.legal.ids), np.float32),
             np.full((len(positions), positions.players), 1 / positions.players, np.float32),
@@ -76,7 +76,7 @@ class NoisyEvaluator:
 
     def evaluate(self, positions: Positions) -> Evaluation:
         """Evaluate the positions, with new noise each time."""
-        exact = self.evaluator.evaluate(positions)
-        logits = exact.logits + self.sigma * self.rng.standard_normal(exact.logits.shape, np.float32)
-        odds = exact.values * np.exp(self.sigma * self.rng.standard_normal(exact.values.shape, np.float32))
+        evaluation = self.evaluator.evaluate(positions)
+        logits = evaluation.logits + self.sigma * self.rng.standard_normal(evaluation.logits.shape, np.float32)
+        odds = evaluation.values * np.exp(self.sigma * self.rng.standard_normal(evaluation.values.shape, np.float32))
         return Evaluation(logits, odds / odds.sum(1, keepdims=True))

@@ -32,7 +32,7 @@ from ringrift_core.search.settings import GumbelSettings
 
 __all__ = ["GumbelSearch", "GumbelSettings", "RootResults", "SearchCounters"]
 
-KEPT_PER_CELL = 4  # most choices of a node below the root, for each cell of the board; hardly any has more decisions
+KEPT_PER_CELL = 4  # a node below the root keeps at most this many choices per cell; hardly any has more decisions
 CACHE_LOGITS_PER_ENTRY = 128
 
 
@@ -42,13 +42,13 @@ class GumbelSearch(BatchedSearch):
     def __init__(
         self, board: Board, players: int, slots: int, settings: GumbelSettings, *, parallel_leaves: bool = False
     ) -> None:
-        """`parallel_leaves`: collect all independent leaves of a slot at once, for larger batches and equal results."""
+        """Create the search. With `parallel_leaves`, a batch has all independent leaves of a slot instead of one."""
         self._leaves_max = settings.considered if parallel_leaves else 1
         super().__init__(board, players, slots, slots * self._leaves_max, tree.SLOT_COLUMNS)
         self.settings = settings
         self._cache = allocate_cache(settings.cache_entries, settings.cache_entries * CACHE_LOGITS_PER_ENTRY)
         self._seeds = np.ones(slots, np.int64)
-        self._fixed: dict[str, npt.NDArray[Any]] = {
+        self._fixed_arrays: dict[str, npt.NDArray[Any]] = {
             "slot": self._slot,
             "seeds": self._seeds,
             "counters": self._counters,
@@ -56,41 +56,46 @@ class GumbelSearch(BatchedSearch):
             "priors": np.zeros(board.actions.size, np.float32),
             "scores": np.zeros(board.actions.size, np.float32),
         }
-        self._choices = self._decisions = 0  # capacity of a slot
-        self._grow_trees(1, 1)
+        self._choices = 0  # how many choices each slot can hold
+        self._decisions = 0  # how many root decisions each slot can hold
+        self._grow_trees(nodes=1, decisions=1)
 
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
-        """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
+        """Limit a root to the decisions in `logits`, which replace the evaluator's. Call it once, after `begin`."""
         super().restrict_root(slot, logits)
         self._slot[slot, tree.CONSIDERED] = min(len(logits), self.settings.considered)
 
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
+        """End searches before their budget is spent. Call it after `feed_evaluation`, when no leaf is waiting."""
         self._slot[slots, tree.BUDGET] = self._slot[slots, tree.DONE]
 
     def finished(self, slots: IntArray) -> IntArray:
-        """Those of `slots` that have made all their simulations."""
+        """Return those of `slots` that have made all their simulations."""
         rows = self._slot[slots]
-        done = (rows[:, tree.NODES] > 0) & (rows[:, tree.WAITING] == 0) & (rows[:, tree.DONE] >= rows[:, tree.BUDGET])
-        ready: IntArray = slots[done]
-        return ready
+        has_root = rows[:, tree.NODES] > 0
+        is_waiting = rows[:, tree.WAITING] != 0
+        is_budget_spent = rows[:, tree.DONE] >= rows[:, tree.BUDGET]
+        finished_slots: IntArray = slots[has_root & ~is_waiting & is_budget_spent]
+        return finished_slots
 
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; PreconditionError when one is not finished."""
+        """Return the results of the searches in `slots`. Raises PreconditionError if one is not finished."""
         self._require_finished(slots)
-        k = len(slots)
-        offsets = np.zeros(k + 1, np.int64)
+        count = len(slots)
+        offsets = np.zeros(count + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
         tree_simulations.gather_root_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
+
         target = np.zeros(offsets[-1], np.float32)
         visits = np.zeros(offsets[-1], np.int64)
-        values = np.zeros((k, tree.AGENTS_MAX), np.float32)
-        surprise = np.zeros(k, np.float32)
-        best = np.zeros(k, np.int64)
-        drawn = np.zeros(k, np.int64)
+        values = np.zeros((count, tree.AGENTS_MAX), np.float32)
+        surprise = np.zeros(count, np.float32)
+        best = np.zeros(count, np.int64)
+        drawn = np.zeros(count, np.int64)
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
         tree_simulations.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
+
         values = values[:, : self.players].copy()
         distinct = self._count_distinct_positions(slots)
         return RootResults(RaggedIds(ids, offsets), target, values, surprise, best, drawn, distinct, visits)
@@ -100,12 +105,12 @@ class GumbelSearch(BatchedSearch):
         return self._trees["root_priors"][slot, : self._trees["node"][slot, 0, tree.COUNT]].copy()
 
     def nodes(self, slot: int) -> tuple[npt.NDArray[np.int32], Float32Array]:
-        """The rows of `node` and `stat` (kernels/tree_arrays.py) in a slot's tree, until its next search begins."""
+        """Return a slot's rows of `node` and `stat` (kernels/tree_arrays.py). They are valid until its next search."""
         count = self._slot[slot, tree.NODES]
         return self._trees["node"][slot, :count], self._trees["stat"][slot, :count]
 
     def root_branches(self, slot: int) -> dict[int, RootBranch]:
-        """What each visited decision of a slot's root leads to."""
+        """Return the visits, values and principal variation of each visited decision of a slot's root."""
         ids = self._trees["root_ids"][slot, : self._trees["node"][slot, 0, tree.COUNT]].tolist()
         return extract_branches(*self.nodes(slot), ids, self.players)
 
@@ -119,8 +124,10 @@ class GumbelSearch(BatchedSearch):
         self._seeds[slots] = seeds
 
     def _collect_leaves(self, slots: IntArray) -> int:
-        arrays = (slots, self._w, self._out, self._ids, self._leaves, self._offsets)
-        return int(tree_simulations.collect(self._g, self._tree, *(jit.as_kernel_arg(array) for array in arrays)))
+        arrays = (slots, self._scratch, self._out, self._ids, self._leaves, self._offsets)
+        return int(
+            tree_simulations.collect(self._geometry, self._tree, *(jit.as_kernel_arg(array) for array in arrays))
+        )
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
         legal = self._pending_legal
@@ -130,6 +137,7 @@ class GumbelSearch(BatchedSearch):
     def _count_distinct_positions(self, slots: IntArray) -> IntArray:
         counts = self._slot[slots, tree.NODES]
         keys = self._trees["keys"][slots, : counts.max(initial=1)]
+        # Unused rows get the root's hash, so that they add no distinct value.
         keys = np.where(np.arange(keys.shape[1]) < counts[:, None], keys, keys[:, :1])
         keys.sort(axis=1)
         distinct: IntArray = 1 + (keys[:, 1:] != keys[:, :-1]).sum(1)
@@ -142,15 +150,19 @@ class GumbelSearch(BatchedSearch):
         if nodes <= self._nodes and decisions <= self._decisions:
             return
         nodes = max(nodes, self._nodes)
+
+        # A node keeps at most KEPT_SHARE choices for each simulation that follows its creation.
         kept_max = KEPT_PER_CELL * self.board.cell_count
-        left = np.arange(nodes - 1)  # simulations after the one that makes a node
-        choices = min(nodes, self.settings.considered) + int(np.minimum(KEPT_SHARE * left, kept_max).sum())
+        simulations_left = np.arange(nodes - 1)
+        root_choices = min(nodes, self.settings.considered)
+        choices = root_choices + int(np.minimum(KEPT_SHARE * simulations_left, kept_max).sum())
         if self.slots * choices >= NUMBER_MAX:
             raise InvalidArgumentError(
                 f"too many parallel searches ({self.slots}) for searches of this size; use fewer"
             )
+
         if decisions > self._decisions:
-            self._decisions = 1 << (decisions - 1).bit_length()
+            self._decisions = 1 << (decisions - 1).bit_length()  # the next power of two
         self._nodes = nodes
         self._choices = choices
         shapes: dict[str, tuple[tuple[int, ...], Any]] = {
@@ -169,12 +181,13 @@ class GumbelSearch(BatchedSearch):
         self._bind_kernel_arrays()
 
     def _bind_kernel_arrays(self) -> None:
-        """Give the kernels the arrays of the trees, those of nodes with one row for each."""
+        """Build the kernels' `Tree`, in which the nodes and choices of all slots lie along one axis."""
         trees = self._trees
         rows = {name: trees[name].reshape(-1, trees[name].shape[2]) for name in ("states", "node", "stat")}
         flat = {name: trees[name].reshape(-1) for name in ("keys", "rest", "choice_ids", "choice_scores")}
+        arrays = trees | self._fixed_arrays | rows | flat
         self._tree = tree.Tree(
-            **{name: jit.as_kernel_arg(array) for name, array in {**trees, **self._fixed, **rows, **flat}.items()},
+            **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
             cache=self._cache,
             nodes=self._nodes,
             choices=self._choices,

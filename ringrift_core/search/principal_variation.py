@@ -20,19 +20,23 @@ class RootBranch(NamedTuple):
 def extract_branches(
     node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int
 ) -> dict[int, RootBranch]:
-    """The branches by decision, from the arrays of `GumbelSearch.nodes` and the legal ids of the root."""
+    """Return the root's branches by decision, given the arrays of `GumbelSearch.nodes` and the root's legal ids."""
     agents, parents, decisions, visits = node[:, [AGENT, PARENT, DECISION, VISITS]].T.tolist()
     values = (stat[:, VALUE_SUM : VALUE_SUM + players] / np.maximum(node[:, VISITS, None], 1)).tolist()
-    followed: dict[int, tuple[int, float, int]] = {}  # by node: visits, value and number of its most visited child
+
+    # Find the most visited child of each node. The deciding agent's value breaks ties.
+    best_children: dict[int, tuple[int, float, int]] = {}  # by parent: visits, value, child
     for child, parent in enumerate(parents[1:], 1):
         rank = visits[child], values[child][agents[parent]], child
-        followed[parent] = max(followed.get(parent, rank), rank)
+        best_children[parent] = max(best_children.get(parent, rank), rank)
+
     branches = {}
-    for child in (number for number, parent in enumerate(parents[1:], 1) if parent == 0):
+    root_children = [child for child, parent in enumerate(parents[1:], 1) if parent == 0]
+    for child in root_children:
         line = [ids[decisions[child]]]
         last = child
-        while last in followed:
-            last = followed[last][2]
+        while last in best_children:
+            _, _, last = best_children[last]
             line.append(decisions[last])
         branches[line[0]] = RootBranch(visits[child], values[child], line)
     return branches

@@ -25,12 +25,12 @@ from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.win_finder import allocate_solver
 
-DESCENTS_PER_SIMULATION = 8  # at most: those that end at a proven result need no evaluation
-CHOICES_PER_CELL = 3  # of a node, on average at most: a cell has up to three placements
-DECISIONS_PER_CELL_MAX = 16  # of any position: from each direction, one move and one capture can land on a cell
+DESCENTS_PER_SIMULATION = 8  # limits descents, since those that end at a proven result cost no simulation
+CHOICES_PER_CELL = 3  # room for a node's choices, on average: a cell has up to three placements
+DECISIONS_PER_CELL_MAX = 16  # in any position, one move and one capture can land on a cell from each direction
 CACHE_ENTRIES_PER_NODE = 16  # the cache is direct-mapped, and an entry is small without its logits
-CACHE_LOGITS_PER_CELL = 4  # for each node: enough for the searches of a whole round
-PREFETCH_SLOTS_MAX = 4  # running searches; with so few, a call of the net costs a CPU more than its positions
+CACHE_LOGITS_PER_CELL = 4  # cached logits per node and cell: enough for the searches of a whole round
+PREFETCH_SLOTS_MAX = 4  # a CPU prefetches only with so few running searches, where the overhead of a call dominates
 CACHED_NODES_MIN = 1 << 10
 CACHED_NODES_MAX = 1 << 16
 
@@ -41,70 +41,84 @@ class PuctSearch(BatchedSearch):
     def __init__(
         self, board: Board, players: int, slots: int, settings: PuctSettings, *, parallel_leaves: bool = False
     ) -> None:
-        """`parallel_leaves`: always prefetch, as suits a GPU: fewer batches, more evaluations, and equal results."""
+        """Create the search. With `parallel_leaves` it always prefetches, which gives a GPU fewer, larger batches."""
         self._prefetch_slots_max = slots if parallel_leaves else PREFETCH_SLOTS_MAX
-        super().__init__(board, players, slots, slots + PREFETCH_MAX * self._prefetch_slots_max, gr.SLOT_COLUMNS)
+        batch_max = slots + PREFETCH_MAX * self._prefetch_slots_max
+        super().__init__(board, players, slots, batch_max, gr.SLOT_COLUMNS)
         self.settings = settings
         self._parameters = gr.PuctParameters(*(float(getattr(settings, name)) for name in gr.PuctParameters._fields))
         self._solver = allocate_solver(board, players, EFFORT_MAX * MID_TURN_FACTOR)
         self._cached_nodes = 0
-        self._grow_graphs(0)
+        self._grow_graphs(budget=0)
 
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
+        """End searches before their budget is spent. Call it after `feed_evaluation`, when no leaf is waiting."""
         self._slot[slots, gr.DESCENTS_LEFT] = 0
         self._slot[slots, gr.IS_FINISHED] = self._slot[slots, tree_arrays.NODES] > 0
 
     def finished(self, slots: IntArray) -> IntArray:
-        """Those of `slots` whose searches are over."""
-        ready: IntArray = slots[self._slot[slots, gr.IS_FINISHED] > self._slot[slots, tree_arrays.WAITING]]
-        return ready
+        """Return those of `slots` whose searches are over."""
+        return slots[self._is_finished(slots)]
 
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; PreconditionError when one is not finished."""
+        """Return the results of the searches in `slots`. Raises PreconditionError if one is not finished."""
         self._require_finished(slots)
-        k = len(slots)
-        offsets = np.zeros(k + 1, np.int64)
+        count = len(slots)
+        offsets = np.zeros(count + 1, np.int64)
+        # The root's choices follow a copy of its legal ids, so FIRST_CHOICE is the number of these ids.
         np.cumsum(self._trees["node"][slots, gr.ROOT, gr.FIRST_CHOICE], out=offsets[1:])
+
         ids = np.zeros(offsets[-1], np.uint16)
         target = np.zeros(len(ids), np.float32)
         visits = np.zeros(len(ids), np.int64)
-        values = np.zeros((k, tree_arrays.AGENTS_MAX), np.float32)
-        surprise = np.zeros(k, np.float32)
-        best = np.zeros(k, np.int64)
-        drawn = np.zeros(k, np.int64)
+        values = np.zeros((count, tree_arrays.AGENTS_MAX), np.float32)
+        surprise = np.zeros(count, np.float32)
+        best = np.zeros(count, np.int64)
+        drawn = np.zeros(count, np.int64)
         arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn)
         read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
+
         distinct = self._slot[slots, tree_arrays.NODES].astype(np.int64) - gr.ROOT
-        by_agent = values[:, : self.players].copy()
-        return RootResults(RaggedIds(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
+        agent_values = values[:, : self.players].copy()
+        return RootResults(RaggedIds(ids, offsets), target, agent_values, surprise, best, drawn, distinct, visits)
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
         return self._trees["priors"][slot, : self._trees["node"][slot, gr.ROOT, gr.FIRST_CHOICE]].copy()
 
     def root_branches(self, slot: int) -> dict[int, RootBranch]:
-        """What each visited decision of a slot's root leads to."""
+        """Return the visits, values and principal variation of each visited decision of a slot's root."""
         node, stat, ids = (self._trees[name][slot] for name in ("node", "stat", "ids"))
         edges = self._trees["edge"][slot, : self._slot[slot, gr.EDGES]]
         parents = edges[:, gr.PARENT]
         children = edges[:, gr.CHILD]
         visits = edges[:, gr.EDGE_VISITS]
+
+        # Sort the edges by proof (lost, open, won), then visits, then value. The last edge of each parent is its best.
         agents = node[parents, gr.AGENT]
         winners = node[children, gr.WINNER]
-        proof = np.where(winners == at.NONE, 0, np.where(winners == agents, 1, -1))
-        order = np.lexsort((stat[children, gr.MEAN + agents], visits, proof))
-        followed = dict(zip(parents[order].tolist(), order.tolist(), strict=True))  # by node: its best edge
+        proof_rank = np.where(winners == at.NONE, 0, np.where(winners == agents, 1, -1))
+        order = np.lexsort((stat[children, gr.MEAN + agents], visits, proof_rank))
+        best_edges = dict(zip(parents[order].tolist(), order.tolist(), strict=True))
+
+        # Follow the best edges from each edge of the root.
         decisions = ids[edges[:, gr.CHOICE]].tolist()
-        targets = children.tolist()
+        child_nodes = children.tolist()
         branches = {}
-        for first in np.flatnonzero(parents == gr.ROOT).tolist():
-            line = [first]
-            while targets[line[-1]] in followed:
-                line.append(followed[targets[line[-1]]])
-            values = stat[targets[first], gr.MEAN : gr.MEAN + self.players].tolist()
-            branches[decisions[first]] = RootBranch(int(visits[first]), values, [decisions[edge] for edge in line])
+        for root_edge in np.flatnonzero(parents == gr.ROOT).tolist():
+            line = [root_edge]
+            while child_nodes[line[-1]] in best_edges:
+                line.append(best_edges[child_nodes[line[-1]]])
+            values = stat[child_nodes[root_edge], gr.MEAN : gr.MEAN + self.players].tolist()
+            variation = [decisions[edge] for edge in line]
+            branches[decisions[root_edge]] = RootBranch(int(visits[root_edge]), values, variation)
         return branches
+
+    def _is_finished(self, slots: IntArray) -> npt.NDArray[np.bool_]:
+        """For each slot, whether its search has ended and has no leaf waiting. Both columns are 0 or 1."""
+        rows = self._slot[slots]
+        is_finished: npt.NDArray[np.bool_] = rows[:, gr.IS_FINISHED] > rows[:, tree_arrays.WAITING]
+        return is_finished
 
     def _reset_slots(
         self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, _decisions: int
@@ -117,18 +131,18 @@ class PuctSearch(BatchedSearch):
         self._slot[slots] = rows
 
     def _collect_leaves(self, slots: IntArray) -> int:
-        running = slots[self._slot[slots, gr.IS_FINISHED] <= self._slot[slots, tree_arrays.WAITING]]
+        running = slots[~self._is_finished(slots)]
         prefetch = PREFETCH_MAX if len(running) <= self._prefetch_slots_max else 0
         arrays = (jit.as_kernel_arg(array) for array in (running, self._ids, self._leaves, self._offsets))
-        return int(collect_leaves(self._g, self._graphs, self._shared, self._parameters, prefetch, *arrays))
+        return int(collect_leaves(self._geometry, self._graphs, self._shared, self._parameters, prefetch, *arrays))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
         arrays = (self._pending_slots, self._pending_nodes, self._pending_legal.offsets, logits, values)
         feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _size_limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:
-        """The most nodes, choices and descents of searches. Verification may take a quarter more simulations."""
-        nodes = gr.ROOT + 2 + budgets + budgets // 4
+        """Return the limits on nodes, choices and descents of searches with these budgets."""
+        nodes = gr.ROOT + 2 + budgets + budgets // 4  # verification may exceed the budget by a quarter
         return nodes, nodes * CHOICES_PER_CELL * self.board.cell_count, DESCENTS_PER_SIMULATION * budgets
 
     def _grow_graphs(self, budget: int) -> None:
@@ -137,7 +151,7 @@ class PuctSearch(BatchedSearch):
         nodes += PREFETCH_MAX
         if nodes <= self._nodes:
             return
-        choices += DECISIONS_PER_CELL_MAX * self.board.cell_count  # of the node that crosses the limit
+        choices += DECISIONS_PER_CELL_MAX * self.board.cell_count  # room for the node that crosses the limit
         words = self._states.shape[1]
         self._allocate_trees(
             {
@@ -161,6 +175,7 @@ class PuctSearch(BatchedSearch):
         self._graphs = gr.AllSlotGraphs(_kernel_arrays_by_slot(self._slot), **arrays)
 
     def _grow_caches(self, nodes: int) -> None:
+        """Replace the caches with empty ones for `nodes` nodes, if that at least doubles their size."""
         if nodes >= 2 * self._cached_nodes:
             self._cached_nodes = nodes
             entries = nodes * CACHE_ENTRIES_PER_NODE

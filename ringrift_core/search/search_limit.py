@@ -11,14 +11,15 @@ from ringrift_core.search.batched_search import BatchedSearch, RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.puct import PuctSearch
 
-FIRST_SIMS = 16  # of a search by time: they show how fast it is
-GROWTH_MAX = 4  # of the budget between two searches of version 2: caches and early stops make one look too fast
-CELLS_MAX = 1 << 23  # simulations times cells of all searches by time together: they take up to 50 bytes each
+FIRST_SIMS = 16  # budget of the first run of a timed search, which measures the speed
+GROWTH_MAX = 4  # largest factor between two budgets in version 2, whose caches and early stops make a run look too fast
+CELLS_MAX = 1 << 23  # limit on simulations * cells * slots of a timed search; each unit takes up to 50 bytes
+ELAPSED_S_MIN = 1e-6  # avoids a division by zero
 
 
 @dataclass(frozen=True, slots=True)
 class SearchLimit:
-    """At most `sims` simulations, and with `seconds` only as many as fit into that time for each position."""
+    """A limit of `sims` simulations and, optionally, of `seconds` per position."""
 
     sims: int
     seconds: float | None = None
@@ -28,11 +29,12 @@ class SearchLimit:
     ) -> RootResults:
         """Search the positions `states` [k, words] in `slots` without noise.
 
-        A search needs to know its budget. So a search by time is repeated with as many simulations as the time left
-        allows, while that is at least twice as many; the cache has the evaluations of the last.
+        A search must know its budget in advance. So a timed search is repeated with as many simulations as the time
+        left allows, as long as that at least doubles the budget. The cache keeps the evaluations of earlier runs.
         """
 
-        def finishes(sims: int, deadline: float = inf) -> bool:
+        def run_with_budget(sims: int, deadline: float = inf) -> bool:
+            """Run the searches with this budget. Return False if the deadline has interrupted them."""
             search.begin(slots, states, np.full(len(slots), sims), seeds, noise=False)
             while len(positions := search.collect_positions(slots)):
                 search.feed_evaluation(evaluator.evaluate(positions))
@@ -41,21 +43,27 @@ class SearchLimit:
             return True
 
         if self.seconds is None:
-            finishes(self.sims)
+            run_with_budget(self.sims)
             return search.roots(slots)
-        most = min(self.sims, CELLS_MAX // (search.board.cell_count * len(slots)))
-        sims, begun = min(most, FIRST_SIMS), perf_counter()
-        deadline, is_predictable = begun + self.seconds * len(slots), not isinstance(search, PuctSearch)
-        finishes(sims)
+
+        sims_max = min(self.sims, CELLS_MAX // (search.board.cell_count * len(slots)))
+        sims = min(sims_max, FIRST_SIMS)
+        started_at = perf_counter()
+        deadline = started_at + self.seconds * len(slots)
+        is_predictable = not isinstance(search, PuctSearch)
+        run_with_budget(sims)
         while True:
             now = perf_counter()
-            affordable = int(sims * (deadline - now) / max(now - begun, 1e-6))
-            more = min(affordable, most, most if is_predictable else GROWTH_MAX * sims)
-            if more < max(1, 2 * sims):
+            affordable_sims = int(sims * (deadline - now) / max(now - started_at, ELAPSED_S_MIN))
+            next_sims = min(affordable_sims, sims_max)
+            if not is_predictable:
+                next_sims = min(next_sims, GROWTH_MAX * sims)
+            if next_sims < max(1, 2 * sims):
                 break
-            if not finishes(more, inf if is_predictable else deadline):
-                finishes(sims)  # from the cache; an interrupted search has not verified its choice
+            if not run_with_budget(next_sims, inf if is_predictable else deadline):
+                # An interrupted search has not verified its choice, so repeat the previous one from the cache.
+                run_with_budget(sims)
                 break
-            sims = more
-            begun = now
+            sims = next_sims
+            started_at = now
         return search.roots(slots)

@@ -15,7 +15,7 @@ TEMPERATURE_MIN = 0.01
 # Version 1: with these, 16 simulations give targets as good as 32 do with the settings of matches. The heuristic's
 # values are too confident for such a weight.
 SELFPLAY_VALUE_WEIGHT = 4.0
-SELFPLAY_CONSIDERED_MAX = 16  # half as many as simulations, so that each is visited twice
+SELFPLAY_CONSIDERED_MAX = 16  # selfplay considers one root decision per two simulations, up to this many
 # Version 2: a policy target needs the values of several decisions, even when the best one is obvious.
 SELFPLAY_ROOT_WIDTH = 0.25
 SELFPLAY_TARGET_WEIGHT = 60.0
@@ -50,11 +50,11 @@ class PuctSettings:
     c_puct: float = 0.5  # weight of exploration
     fpu_reduction: float = 0.15  # first-play urgency: how much worse than its node an unvisited decision is taken to be
     policy_temperature: float = 1.2
-    root_width: float = 0.04  # root decisions that get a visit in any case, for each simulation; at most 16
+    root_width: float = 0.04  # this share of the budget is the least number of root decisions to visit, up to 16
     lcb_weight: float = 0.08  # how much the final choice distrusts a value with few visits
-    solver_effort: float = 4.0  # of the turn solver, for each visit of a node; 0 turns it off
+    solver_effort: float = 4.0  # the turn solver's effort per visit of a node; 0 turns it off
     early_stop: float = 1.5  # stop when the lead in visits, times this, exceeds the remaining budget; 0: never
-    target_weight: float = 30.0  # of values in the policy target; less gives softer targets
+    target_weight: float = 30.0  # weight of values in the policy target; less gives softer targets
 
     def __post_init__(self) -> None:
         """Raise InvalidArgumentError when a number is out of range."""
@@ -68,16 +68,17 @@ AnySettings = GumbelSettings | PuctSettings
 
 
 def default_settings(version: int) -> AnySettings:
-    """The settings with which a version plays matches; InvalidArgumentError for an unknown version."""
+    """Return the settings with which a version plays matches. Raises InvalidArgumentError for an unknown version."""
     if version not in {GumbelSettings.VERSION, PuctSettings.VERSION}:
         raise InvalidArgumentError(f"unknown search version {version}; choose 1 or 2")
     return GumbelSettings() if version == GumbelSettings.VERSION else PuctSettings()
 
 
 def selfplay_search_settings(version: int, sims: int, target_weight: float | None = None) -> AnySettings:
-    """The settings for searches of `sims` simulations; `target_weight` replaces that of version 2."""
+    """Return the settings for selfplay with `sims` simulations. `target_weight` applies to version 2 only."""
     if version == GumbelSettings.VERSION:
-        return GumbelSettings(max(2, min(SELFPLAY_CONSIDERED_MAX, sims // 2)), value_weight=SELFPLAY_VALUE_WEIGHT)
+        considered = max(2, min(SELFPLAY_CONSIDERED_MAX, sims // 2))
+        return GumbelSettings(considered=considered, value_weight=SELFPLAY_VALUE_WEIGHT)
     weight = SELFPLAY_TARGET_WEIGHT if target_weight is None else target_weight
     return PuctSettings(
         root_width=SELFPLAY_ROOT_WIDTH, solver_effort=SELFPLAY_EFFORT, early_stop=0.0, target_weight=weight

@@ -24,17 +24,18 @@ from ringrift_core.search.kernels.winning_decisions import mark_winning_decision
 
 DEFAULT_EFFORT = 4096
 EFFORT_MAX = 1 << 20
-DEPTH_MAX = 64  # decisions in a turn, in a search with the full rules
-WIN_DEPTH_MAX = 12  # decisions in a turn
-TRIES_MAX = 128  # positions after each decision; chain captures and orders of regions can have millions
+DEPTH_MAX = 64  # most decisions of a turn that the solver follows with the full rules
+WIN_DEPTH_MAX = 12  # most decisions of a turn that `winning_decision_mask` follows
+TRIES_MAX = 128  # positions that it tries per decision; chain captures and orders of regions can have millions
 WIN_SURPRISE = 10.0  # nats; gives these rare samples the highest weight in training
-WIN_CELLS_MAX = 64  # of a board; a turn on a large one takes about a hundred times as long
+# Largest board to solve at every decision; a turn on a large one takes about a hundred times as long.
+WIN_CELLS_MAX = 64
 
 
 def solve_positions(
     board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT
 ) -> npt.NDArray[np.int8]:
-    """WIN, NO_WIN or UNKNOWN (kernels/turn_solver.py) for each of `states` [k, words].
+    """Return WIN, NO_WIN or UNKNOWN (kernels/turn_solver.py) for each of `states` [k, words].
 
     `effort` limits the work: chains of captures can branch into millions of positions.
     """
@@ -56,21 +57,21 @@ def can_win_this_turn(
 
 
 def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays:
-    """The arrays that one thread needs to solve positions with up to this effort."""
+    """Allocate the arrays that one thread needs to solve positions with up to this effort."""
     frames = effort_max + solver_claims.PENDING_MAX + 1
-    arrays = (
-        _build_bitboard_tables(board).copy(),
-        np.zeros(solver_frames.QUEUE + frames * solver_frames.FRAME_WORDS_MAX, np.int64),
-        np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
-        np.empty((DEPTH_MAX, board.actions.size), np.uint16),
-        np.empty(DEPTH_MAX, np.int64),
-        np.zeros(scratch_length(board), np.int16),
-    )
-    return SolverArrays(*(jit.as_kernel_arg(array) for array in arrays))
+    arrays: dict[str, npt.NDArray[np.integer]] = {
+        "tables": _build_bitboard_tables(board).copy(),
+        "frames": np.zeros(solver_frames.QUEUE + frames * solver_frames.FRAME_WORDS_MAX, np.int64),
+        "path": np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
+        "lists": np.empty((DEPTH_MAX, board.actions.size), np.uint16),
+        "untried": np.empty(DEPTH_MAX, np.int64),
+        "scratch": np.zeros(scratch_length(board), np.int16),
+    }
+    return SolverArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
 def is_small_enough_to_solve(key: ConfigKey) -> bool:
-    """Whether the board is small enough to look for such wins at every decision."""
+    """Whether the board is small enough to look for a win within the turn at every decision."""
     return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
 
 
@@ -86,17 +87,20 @@ def winning_decision_mask(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bo
         jit.as_kernel_arg(legal.offsets),
         jit.as_kernel_arg(legal.ids),
         TRIES_MAX,
-        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
-        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, states.shape[1]), np.int16)),
-        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, board.actions.size), np.uint16)),
-        jit.as_kernel_arg(np.empty(WIN_DEPTH_MAX, np.int64)),
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),  # scratch
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, states.shape[1]), np.int16)),  # path
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, board.actions.size), np.uint16)),  # lists
+        jit.as_kernel_arg(np.empty(WIN_DEPTH_MAX, np.int64)),  # untried
         jit.as_kernel_arg(wins),
     )
     return wins.view(np.bool_)
 
 
 def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
-    """The results of searches in these games; where the mover can win in this turn, only such decisions count."""
+    """Correct the search results of those games in which the mover can win in this turn.
+
+    Their policy target becomes uniform over the winning decisions, and the one that the search liked best is played.
+    """
     wins = winning_decision_mask(batch, rows)
     offsets = roots.legal.offsets
     target = roots.target.copy()
@@ -104,22 +108,27 @@ def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> 
     surprise = roots.surprise.copy()
     best = roots.best.copy()
     drawn = roots.drawn.copy()
-    for i in np.flatnonzero(np.logical_or.reduceat(wins, offsets[:-1])):
-        own = slice(offsets[i], offsets[i + 1])
-        best[i] = drawn[i] = roots.legal.ids[own][np.where(wins[own], target[own], -1).argmax()]
-        target[own] = wins[own] / wins[own].sum()
+
+    has_win = np.logical_or.reduceat(wins, offsets[:-1])
+    for i in np.flatnonzero(has_win):
+        span = slice(offsets[i], offsets[i + 1])
+        best_win = np.where(wins[span], target[span], -1).argmax()
+        best[i] = drawn[i] = roots.legal.ids[span][best_win]
+        target[span] = wins[span] / wins[span].sum()
         values[i] = np.arange(1, values.shape[1] + 1) == batch.deciding_agents(rows[i : i + 1])
-        surprise[i] = 0 if wins[own].all() else WIN_SURPRISE
+        surprise[i] = 0 if wins[span].all() else WIN_SURPRISE
     return replace(roots, target=target, values=values, surprise=surprise, best=best, drawn=drawn)
 
 
 @cache
 def _build_bitboard_tables(board: Board) -> IntArray:
-    """The `tables` of kernels/bitboard.py."""
+    """Build the `tables` of kernels/bitboard.py. A board that is too large gets only BOARD = 0."""
     if board.cell_count > bitboard.CELLS:
         return np.zeros(1, np.int64)
     tables = [0] * bitboard.TABLE_WORDS
     tables[bitboard.BOARD] = _to_bits(range(board.cell_count))
+
+    # The tables of rays.
     for cell in range(board.cell_count):
         for axis, (x, y) in enumerate(board.axes):
             for table, step in (bitboard.RAY_UP, (x, y)), (bitboard.RAY_DOWN, (-x, -y)):
@@ -130,6 +139,8 @@ def _build_bitboard_tables(board: Board) -> IntArray:
                     tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
                     tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
                     tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
+
+    # The tables of steps. Each cell adds its neighbours to every value of its byte that contains it.
     border_steps = geometry.SQUARE_DIRS if board.shape.border_grows else ()
     border = geometry.build_neighbour_table(board.cells, board.index, border_steps)
     for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):

@@ -15,6 +15,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Generator
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from time import monotonic
 from typing import BinaryIO
@@ -33,9 +34,10 @@ from ringrift_core.serving.schemas import MoveRequest, PositionRequest, Unservab
 from ringrift_core.serving.search_scheduler import IDLE_S, SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.worker_tasks import run_web_task
 
-INTAKE_S = 0.02  # for new requests between two steps of the searches
+INTAKE_S = 0.02  # longest time spent on starting requests between two steps of the searches
 READ_BYTES = 1 << 20
-MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
+MESSAGE_CHARS_MAX = 1000  # error messages are truncated, because they quote what the caller has sent
+STATUS_CANCELLED = 499
 WARM_UP_REQUEST = MoveRequest(game="hex8_2p", plies=["P 0,0 2"], sims=2)
 
 Response = BaseModel | bytes  # bytes: JSON
@@ -63,27 +65,28 @@ class MoveWorker:
         return bool(self._queued) or self._searches.is_busy
 
     def receive_request_bytes(self, data: bytes) -> None:
-        """Accept the next bytes of the requests."""
+        """Buffer bytes from the server, and queue or cancel each request that is now complete."""
         self._received += data
-        while (end := self._received.find(b"\n")) >= 0:
-            number, task, size = self._received[:end].decode().split()
-            last = end + 1 + int(size)
-            if len(self._received) < last:
+        while (header_end := self._received.find(b"\n")) >= 0:
+            number, task, size = self._received[:header_end].decode().split()
+            request_end = header_end + 1 + int(size)
+            if len(self._received) < request_end:
                 return
             if task == CANCEL:
                 self._cancel_request(int(number))
             else:
-                self._queued.append((int(number), task, bytes(self._received[end + 1 : last])))
-            del self._received[:last]
+                self._queued.append((int(number), task, bytes(self._received[header_end + 1 : request_end])))
+            del self._received[:request_end]
 
     def step(self) -> None:
         """Start some new requests, advance the searches, and send the responses that are ready."""
-        until = self._clock() + INTAKE_S
-        while self._queued and self._clock() < until:
+        deadline = self._clock() + INTAKE_S
+        while self._queued and self._clock() < deadline:
             number, task, content = self._queued.popleft()
             self._run_and_respond(number, partial(self._start_request, number, task, content))
         for number, result in self._searches.step():
-            self._run_and_respond(number, partial(self._resume_request, number, self._searching.pop(number), result))
+            steps = self._searching.pop(number)
+            self._run_and_respond(number, partial(self._resume_request, number, steps, result))
         self._responses.flush()
         self._evaluators.free_old_champions(self._searches.uses_evaluator)
 
@@ -95,17 +98,17 @@ class MoveWorker:
         self._queued = deque(request for request in self._queued if request[0] != number)
         self._searching.pop(number, None)
         self._searches.cancel(number)
-        self._send_error(number, 499, "the request was cancelled")
+        self._send_error(number, STATUS_CANCELLED, "the request was cancelled")
 
     def _start_request(self, number: int, task: str, content: bytes) -> Response | None:
+        """Start a request. Return its response, or None if it has to wait for a search."""
         if task == "net":
             name, _, net = content.partition(b"\n")
             key = ConfigKey.parse(name.decode())
             return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses_evaluator)
         if task == "position":
-            return describe_position(
-                self._positions.replay_to_position(PositionRequest.model_validate(json.loads(content)))
-            )
+            request = PositionRequest.model_validate(json.loads(content))
+            return describe_position(self._positions.replay_to_position(request))
         if task == "web_game":
             return self._resume_request(number, run_web_task(content, self._evaluators), None)
         spec = ResolvedMoveRequest.model_validate(json.loads(content))  # pydantic's own parser rejects deep nesting
@@ -114,10 +117,11 @@ class MoveWorker:
         return self._resume_request(number, compute_move(game, spec, evaluator, task, self._clock), None)
 
     def _resume_request(self, number: int, steps: ResponseSteps, result: SearchResult | None) -> Response | None:
+        """Give a request its search result. Return its response, or None after queueing its next search."""
         try:
             query = steps.send(result)
-        except StopIteration as done:
-            response: Response = done.value
+        except StopIteration as stop:
+            response: Response = stop.value
             return response
         self._searches.enqueue_search(number, query)
         self._searching[number] = steps
@@ -127,21 +131,21 @@ class MoveWorker:
         try:
             response = work()
         except UnservableRequestError as error:
-            self._send_error(number, 409, str(error), error.code)
+            self._send_error(number, HTTPStatus.CONFLICT, str(error), error.code)
         except RulesError as error:
-            self._send_error(number, 400, str(error))
+            self._send_error(number, HTTPStatus.BAD_REQUEST, str(error))
         except StorageError as error:
-            self._send_error(number, 503, str(error))
+            self._send_error(number, HTTPStatus.SERVICE_UNAVAILABLE, str(error))
         except MemoryError:
-            self._send_error(number, 503, "the server does not have enough memory")
+            self._send_error(number, HTTPStatus.SERVICE_UNAVAILABLE, "the server does not have enough memory")
         except Exception:
             logger.exception("a request failed")
-            self._send_error(number, 500, "internal error; see the server log for details")
+            self._send_error(number, HTTPStatus.INTERNAL_SERVER_ERROR, "internal error; see the server log for details")
         else:
             if isinstance(response, BaseModel):
                 response = response.model_dump_json(by_alias=True).encode()
             if response is not None:
-                self.send_response(number, 200, response)
+                self.send_response(number, HTTPStatus.OK, response)
 
     def _send_error(self, number: int, status: int, message: str, code: str = "") -> None:
         self.send_response(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
@@ -161,18 +165,24 @@ def main() -> None:
     device, nice, *index = sys.argv[1:]
     os.nice(int(nice))
     disable_openmp_spinning()
+
+    # Keep standard output for the responses, and send whatever else is printed to standard error.
     responses = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # so that nothing else gets between the responses
+    os.dup2(2, 1)
+
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
     evaluators = EvaluatorCache(device, int(index[0]) if index else 0)
     warm_up(evaluators)
     worker = MoveWorker(evaluators, responses)
-    worker.send_response(0, 200, b"{}")
+    worker.send_response(0, HTTPStatus.OK, b"{}")
+
     try:
         while True:
             worker.step()
-            if select.select([0], [], [], 0 if worker.is_busy else IDLE_S)[0]:
-                if not (data := os.read(0, READ_BYTES)):
+            readable, _, _ = select.select([0], [], [], 0 if worker.is_busy else IDLE_S)
+            if readable:
+                data = os.read(0, READ_BYTES)
+                if not data:
                     break
                 worker.receive_request_bytes(data)
     except ConnectionError:  # the server was killed

@@ -27,33 +27,36 @@ class EvaluatorCache:
     """Loads evaluators when they are first needed. Nets run in fp32: autotuning would delay requests."""
 
     def __init__(self, device: str, worker_index: int = 0) -> None:
-        """Workers take the GPUs in turn, unless `device` names one. StorageError if there is no such device."""
+        """Select the worker's device. Raises StorageError if it does not exist.
+
+        Unless `device` names a GPU, workers are assigned to the GPUs round-robin.
+        """
         self._device = choose_device(device)
         if self._device.type == "cuda":
             if self._device.index is None:
                 self._device = choose_device(f"cuda:{worker_index % cuda_devices.gpu_count()}")
             cuda_devices.set_current_gpu(self._device)
-        self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
+        self._retired: list[NetEvaluator] = []  # evaluators of earlier champions, kept until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and evaluator name
         self._create_evaluator(Net(ConfigKey("hex8", 2), "nano", NET_VERSION))  # loads kernels before the first request
 
     def get_for_move(self, spec: ResolvedMoveRequest) -> NamedEvaluator:
-        """The evaluator for a move; StorageError if its champion is not the one that was loaded last."""
+        """Return the evaluator for a move request. Raises StorageError as `get` does."""
         return self.get(spec.form.key, spec.evaluator, spec.player.sha256)
 
     def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:
-        """The evaluator with a name; errors as `get_for_move`."""
-        named = self._loaded.get((key, name))
-        if name == CHAMPION and (named is None or named.sha256 != champion_sha256):
+        """Return an evaluator by name. Raises StorageError for a champion other than the one loaded last."""
+        entry = self._loaded.get((key, name))
+        if name == CHAMPION and (entry is None or entry.sha256 != champion_sha256):
             raise StorageError(f"cannot load the champion of {key}; see the server log for details")
-        if named is None:
-            named = self._loaded[key, name] = load_evaluator(name, key, device=str(self._device), deterministic=True)
-        return named
+        if entry is None:
+            entry = self._loaded[key, name] = load_evaluator(name, key, device=str(self._device), deterministic=True)
+        return entry
 
     def load_champion(self, key: ConfigKey, path: Path, content: bytes, in_use: InUse = lambda _: True) -> ServedPlayer:
-        """Replace the champion of a game; running searches keep the old one. StorageError if the net is unusable.
+        """Replace the champion of a game. Raises StorageError if the net is unusable.
 
-        The weights are copied into the old champion's evaluator if it has the same size and is not in use.
+        Running searches keep the old champion. Its evaluator is reused if it has the same size and is not in use.
         """
         checkpoint = parse_checkpoint(path, content, key)
         previous = self._loaded.get((key, CHAMPION))
@@ -65,6 +68,7 @@ class EvaluatorCache:
             evaluator = self._create_evaluator(checkpoint.net)
             if old is not None:
                 self._retired.append(old)
+
         self._loaded[key, CHAMPION] = NamedEvaluator(CHAMPION, checkpoint.sha256, evaluator, evaluator.batch)
         header = checkpoint.head
         return ServedPlayer(name=CHAMPION, sha256=checkpoint.sha256, version=header.version, old_scale_elo=header.elo)

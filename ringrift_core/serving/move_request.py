@@ -11,7 +11,7 @@ from ringrift_core.players.names import EXPERT, EXPERT_V1, NET_SIMS, VERSIONED_E
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.schemas import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnservableRequestError
 
-ANALYSIS_SIMS = 256  # of an analysis that names no effort
+ANALYSIS_SIMS = 256  # default budget of an analysis
 HEURISTIC = "heuristic"
 CANCEL = "cancel"  # in place of a task: stops the request with the same number
 
@@ -19,14 +19,14 @@ WorkerTask = Literal["move", "analysis", "position", "web_game", "net"]  # "net"
 
 
 class ResolvedMoveRequest(BaseModel):
-    """A request with everything that it leaves open filled in."""
+    """A move request with all defaults filled in."""
 
     form: MoveRequest
     player: ServedPlayer
     evaluator: str  # CHAMPION, or a name for `load_evaluator`
     sims: int | None  # None: as many as fit into the time
-    search: int = LEVEL_SEARCH  # version
-    temperature: float | None = None  # of a level without a search
+    search: int = LEVEL_SEARCH  # the version of the search
+    temperature: float | None = None  # the policy's temperature, for a level without a search
     until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
 
 
@@ -38,7 +38,10 @@ def may_use_champion(request: MoveRequest) -> bool:
 def resolve_move_spec(
     request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float
 ) -> ResolvedMoveRequest:
-    """The spec of a request received at `now`; RulesError or UnservableRequestError if its player is not available."""
+    """Choose the player, budget and deadline of a request received at `now`.
+
+    Raises RulesError or UnservableRequestError if the player is not available.
+    """
     key = request.key
     until = now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
@@ -48,10 +51,11 @@ def resolve_move_spec(
         return ResolvedMoveRequest(
             form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
+
     name = request.player
     player = _strongest_player(key, champion) if name is None else _player_by_name(name, key, champion)
-    usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
-    sims = usual if request.sims is None and request.ms is None else request.sims
+    default_sims = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
+    sims = default_sims if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
     return ResolvedMoveRequest(
         form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until
@@ -60,13 +64,13 @@ def resolve_move_spec(
 
 def list_champion_and_levels(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
     """The champion and the levels of a game."""
-    fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
+    fixed_levels = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
     strongest = _strongest_player(key, champion).model_copy(update={"name": CHAMPION})
-    return GamePlayers(champion=champion, levels=(*fixed, strongest))
+    return GamePlayers(champion=champion, levels=(*fixed_levels, strongest))
 
 
 def _strongest_player(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
-    """Who plays the level `champion`."""
+    """Return the player of the level `champion`: the champion if there is one, or else the expert."""
     return champion or _player_by_name(EXPERT, key, None)
 
 

@@ -21,18 +21,18 @@ from ringrift_core.play.play_sessions import build_legal_ply
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.policy_player import sample_plausible
-from ringrift_core.search.search_limit import FIRST_SIMS
+from ringrift_core.search.search_limit import ELAPSED_S_MIN, FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 from ringrift_core.serving import schemas
 from ringrift_core.serving.move_request import ResolvedMoveRequest
 from ringrift_core.serving.position_cache import copy_without_history
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
-CONSIDERED = {"move": 3, "analysis": 16}  # plies in a response, at most
+CONSIDERED = {"move": 3, "analysis": 16}  # most plies that a response lists, by task
 # Callers get the simulations that they request, and an analysis has values for all its plies.
 PUCT_SETTINGS = {"move": PuctSettings(early_stop=0), "analysis": PuctSettings(early_stop=0, root_width=0.25)}
-GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached evaluations make it look too fast
-DIGITS = 4  # of probabilities
+GROWTH_MAX = 8  # largest factor between two budgets of a timed search; cached evaluations make a run look too fast
+DIGITS = 4  # decimal places of probabilities
 
 Clock = Callable[[], float]
 MoveSteps = Generator[SearchQuery, SearchResult | None, schemas.MoveResponse]
@@ -60,36 +60,41 @@ def describe_position(start: Game) -> schemas.PositionResponse:
 def compute_move(
     start: Game, spec: ResolvedMoveRequest, evaluator: NamedEvaluator, task: str, clock: Clock
 ) -> MoveSteps:
-    """Choose a ply in the position of `start`; UnservableRequestError if that game is over."""
+    """Choose a ply in the position of `start`. Raises UnservableRequestError if that game is over."""
     if start.outcome is not None:
         raise schemas.UnservableRequestError(
             "game_over", f"the game is over: seat {start.outcome.winner} has won {describe_victory(start)}"
         )
+
     game = copy_without_history(start)
     game.advance()
-    if game.outcome is not None:
+    if game.outcome is not None:  # the forced plies end the game
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
         return _build_response(spec, start, game, values, [_build_forced_ply(start, game, values)], 0)
+
     settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else GumbelSettings()
     search = partial(_search_within_limit, game, evaluator, settings, until=spec.until, clock=clock)
     if game.plies:  # the ply is forced, so the values are those at the next choice; a move needs no search for them
-        found = yield from search(spec.sims if task == "analysis" else 0)
-        forced = _build_forced_ply(start, game, found.values)
-        return _build_response(spec, start, game, found.values, [forced], found.sims)
-    found = yield from search(spec.sims)
-    chosen = _choose_decision(found, spec)
-    others = [_build_considered_ply(start, found, it) for it in _top_decisions(found, CONSIDERED[task]) if it != chosen]
+        result = yield from search(spec.sims if task == "analysis" else 0)
+        forced = _build_forced_ply(start, game, result.values)
+        return _build_response(spec, start, game, result.values, [forced], result.sims)
+
+    result = yield from search(spec.sims)
+    chosen = _choose_decision(result, spec)
+    alternatives = [decision for decision in _top_decisions(result, CONSIDERED[task]) if decision != chosen]
+    other_plies = [_build_considered_ply(start, result, decision) for decision in alternatives]
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
-        game.decide_legal(_choose_decision((yield from search(spec.sims)), spec))
+        next_result = yield from search(spec.sims)
+        game.decide_legal(_choose_decision(next_result, spec))
         game.advance()
-    plies = [_build_considered_ply(start, found, chosen, game), *others][: CONSIDERED[task]]
-    return _build_response(spec, start, game, found.values, plies, found.sims)
+    plies = [_build_considered_ply(start, result, chosen, game), *other_plies][: CONSIDERED[task]]
+    return _build_response(spec, start, game, result.values, plies, result.sims)
 
 
 def _next_turn_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
-    """The fields of `Continuation`."""
+    """Build the fields of `Continuation` for a game after its forced plies."""
     outcome = game.outcome
     return {
         "forced": forced,
@@ -102,60 +107,66 @@ def _next_turn_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
 def _search_within_limit(
     game: Game, evaluator: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
 ) -> SearchSteps:
-    """Search with `sims` simulations, or with as many as fit; without time for any, use the policy alone.
+    """Search with `sims` simulations, or if that is None with as many as fit. Without time, use the policy alone.
 
     A search has to know its length in advance. So a search by time is repeated with more simulations while the time
     left allows twice as many; the cache has the evaluations of the previous one.
     """
-    best = None
-    planned = FIRST_SIMS if sims is None else sims
-    while planned:
-        begun = clock()
-        found = yield SearchQuery(game, evaluator, planned, until, settings=settings)
+    best_result = None
+    budget = FIRST_SIMS if sims is None else sims
+    while budget:
+        started_at = clock()
+        result = yield SearchQuery(game, evaluator, budget, until, settings=settings)
         now = clock()
-        is_proven = found is not None and found.sims < planned and max(found.values) == 1
-        if found is not None and (best is None or found.sims > best.sims or is_proven):
-            best = found
-        more = min(schemas.SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
-        planned = more if sims is None and more >= 2 * planned and not is_proven else 0
-    best = best or (yield SearchQuery(game, evaluator, 0, inf, settings=settings))
-    assert best is not None, "a question without an end waits for its slot"
-    return best
+        is_proven = result is not None and result.sims < budget and max(result.values) == 1
+        if result is not None and (best_result is None or result.sims > best_result.sims or is_proven):
+            best_result = result
+        affordable_sims = int(budget * (until - now) / max(now - started_at, ELAPSED_S_MIN))
+        next_budget = min(schemas.SIMS_MAX, GROWTH_MAX * budget, affordable_sims)
+        budget = next_budget if sims is None and next_budget >= 2 * budget and not is_proven else 0
+
+    if best_result is None:
+        best_result = yield SearchQuery(game, evaluator, sims=0, until=inf, settings=settings)
+    assert best_result is not None, "a search without a deadline waits for its slot"
+    return best_result
 
 
-def _choose_decision(found: SearchResult, spec: ResolvedMoveRequest) -> int:
+def _choose_decision(result: SearchResult, spec: ResolvedMoveRequest) -> int:
     if spec.temperature is None:
-        return found.best
-    legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
+        return result.best
+    legal = RaggedIds(np.array(result.ids, np.uint16), np.array([0, len(result.ids)]))
     rng = np.random.default_rng(spec.form.seed)
-    return int(sample_plausible(legal, np.log(found.priors), spec.temperature, rng)[0])
+    return int(sample_plausible(legal, np.log(result.priors), spec.temperature, rng)[0])
 
 
-def _top_decisions(found: SearchResult, count: int) -> list[int]:
-    """The decisions with the most visits; of equal ones, those with the highest prior."""
-    visits = [found.branches[it].visits if it in found.branches else 0 for it in found.ids]
-    return [found.ids[it] for it in np.lexsort((-found.priors, -np.array(visits)))[:count]]
+def _top_decisions(result: SearchResult, count: int) -> list[int]:
+    """Return the `count` most visited decisions. The prior breaks ties."""
+    visits = [result.branches[decision].visits if decision in result.branches else 0 for decision in result.ids]
+    order = np.lexsort((-result.priors, -np.array(visits)))
+    return [result.ids[index] for index in order[:count]]
 
 
 def _build_considered_ply(
-    start: Game, found: SearchResult, decision: int, played: Game | None = None
+    start: Game, result: SearchResult, decision: int, played_game: Game | None = None
 ) -> schemas.ConsideredPly:
-    """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
-    branch = found.branches.get(decision)
+    """Describe a root decision as a ply with its expected line. For the chosen ply, pass the game after it."""
+    branch = result.branches.get(decision)
     game = copy_without_history(start)
-    for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
+    line = [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch)
+    for action_id in line:
         game.advance()
         game.decide_legal(action_id)
     game.advance()
     while not game.plies:  # the search has not got to the end of a recovery slide
         game.decide_legal(game.legal_decisions()[0])
-    if played is not None and played.record[0] != game.record[0]:
-        game = played
+    if played_game is not None and played_game.record[0] != game.record[0]:
+        game = played_game
+
     text, ids = game.record[0]
     return schemas.ConsideredPly(
         text=text,
         ids=ids,
-        prior=round(float(found.priors[found.ids.index(decision)]), DIGITS),
+        prior=round(float(result.priors[result.ids.index(decision)]), DIGITS),
         visits=0 if branch is None else branch.visits,
         chances=None if branch is None else _win_probs_by_seat(start, branch.values),
         line=tuple(game.plies),

@@ -16,8 +16,8 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnservableRequestError
 
-POSITIONS_MAX = 4096  # cached; on the largest board they take 30 MB
-NEW_PLIES_MAX = 32  # since a cached position; with more the game is played from its start
+POSITIONS_MAX = 4096  # size of the cache; on the largest board it takes 30 MB
+NEW_PLIES_MAX = 32  # most plies after a cached position; with more, the game is replayed from its start
 
 
 class PositionCache:
@@ -27,9 +27,10 @@ class PositionCache:
         self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # the latest last
 
     def replay_to_position(self, request: PositionRequest) -> Game:
-        """A game at the position of a request, without its earlier plies.
+        """Return a game at the position of a request, without its earlier plies.
 
-        RulesError names the wrong ply or field; UnservableRequestError if the caller expects other rules.
+        Raises a RulesError that names the wrong ply or field, or UnservableRequestError if the caller expects other
+        rules.
         """
         if request.rules not in {None, RULES_DIGEST}:
             raise UnservableRequestError(
@@ -40,20 +41,22 @@ class PositionCache:
         plies = extract_plies(record)
         if len(plies) > PLIES_MAX:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
-        continued = self._resume_from_cache(start, plies) if record.get("end") is None else None
-        game = continued or Game.from_json(record)
+
+        resumed_game = self._resume_from_cache(start, plies) if record.get("end") is None else None
+        game = resumed_game or Game.from_json(record)
         self._states[_position_key(start, plies)] = game.row
         if len(self._states) > POSITIONS_MAX:
             self._states.popitem(last=False)
         return copy_without_history(game)
 
     def _resume_from_cache(self, start: Game, plies: list[str]) -> Game | None:
-        """The game from a cached position on; None without one, or if a later ply is wrong."""
-        for known in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
-            if (state := self._states.get(_position_key(start, plies[:known]))) is not None:
+        """Play on from the longest cached prefix of `plies`. Return None if there is none, or if a ply is illegal."""
+        for prefix_length in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
+            state = self._states.get(_position_key(start, plies[:prefix_length]))
+            if state is not None:
                 game = Game(start.board, start.variant, state, None)
                 with suppress(RulesError):  # a replay from the start reports it with the number of the ply
-                    for text in plies[known:]:
+                    for text in plies[prefix_length:]:
                         game.play(text)
                     return game
                 break
@@ -61,13 +64,15 @@ class PositionCache:
 
 
 def copy_without_history(game: Game) -> Game:
-    """A game that begins at the present position of another one."""
+    """Create a game that begins at the present position of another one."""
     return Game(game.board, game.variant, game.row, None)
 
 
 def _to_game_record(request: PositionRequest) -> GameRecord:
     key = request.key
-    swap = key.players == 2 and request.position is None if request.swap is None else request.swap
+    swap = request.swap
+    if swap is None:
+        swap = key.players == 2 and request.position is None
     record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": request.plies}
     return record if request.position is None else record | {"init": request.position}
 

@@ -25,12 +25,12 @@ class StoredRatings(BaseModel):
 
 
 def encode_ratings(ratings: Mapping[str, PlayerRating]) -> bytes:
-    """The file for ratings by digest."""
+    """Serialise ratings, keyed by net digest, as the content of the file."""
     return StoredRatings(ratings=dict(ratings)).model_dump_json().encode()
 
 
 def read_ratings(folder: Path) -> dict[str, PlayerRating]:
-    """The ratings in a folder by digest; none without the file, and StorageError if it is unusable."""
+    """Read a folder's ratings by net digest, if it has the file. Raises StorageError if the file is unusable."""
     path = folder / RATINGS_FILE
     if not exists(path):
         return {}

@@ -55,14 +55,14 @@ class PositionRequest(BaseModel):
     def _check_game_or_record(self) -> Self:
         if self.record is None and self.game is None:
             raise ValueError('specify a game, such as "game": "hex8_2p", or send a record')
-        others = self.game is not None or self.plies or self.position is not None or self.swap is not None
-        if self.record is not None and others:
+        has_game_fields = self.game is not None or self.plies or self.position is not None or self.swap is not None
+        if self.record is not None and has_game_fields:
             raise ValueError("a record contains the whole game; omit game, plies, position and swap")
         return self
 
     @property
     def key(self) -> ConfigKey:
-        """The board and the number of players; RulesError if the game is unknown."""
+        """The board and the number of players. Raises RulesError if the game is unknown."""
         return ConfigKey.parse_typed(self.game or "") if self.record is None else parse_header(self.record).key
 
 
@@ -93,8 +93,8 @@ class ServedPlayer(PlayerRating):
     """A level or a player."""
 
     name: str
-    sha256: Annotated[str | None, Field(pattern="^[0-9a-f]{64}$")] = None  # of a champion's file
-    version: int | None = None  # of a champion
+    sha256: Annotated[str | None, Field(pattern="^[0-9a-f]{64}$")] = None  # digest of a champion's file
+    version: int | None = None  # a champion's version
 
 
 class Ply(PlayApiModel):
@@ -109,7 +109,7 @@ class ConsideredPly(Ply):
 
     prior: float  # the share that the net gave it before any search
     visits: int
-    chances: tuple[float, ...] | None  # of each seat to win after it; None: not searched
+    chances: tuple[float, ...] | None  # each seat's win probability after the ply; None if it was not searched
     line: tuple[str, ...]  # the expected plies, beginning with this one
 
 
@@ -134,15 +134,15 @@ class MoveResponse(Continuation):
     """The chosen ply, and what the search found; the fields of the continuation describe the game after the ply."""
 
     game: str
-    seat: int  # that plays the ply
+    seat: int  # the seat that plays the ply
     ply: Ply
     says: str  # what the ply does, to follow the name of the player
-    chances: tuple[float, ...]  # of each seat to win
+    chances: tuple[float, ...]  # each seat's win probability
     considered: tuple[ConsideredPly, ...]  # the chosen ply first, then by visits
     line: tuple[str, ...]  # the expected plies, beginning with the chosen one
     player: ServedPlayer
-    sims: int  # that were made
-    search: int = 1  # its version
+    sims: int  # simulations that were run
+    search: int = 1  # the version of the search
 
 
 class PositionResponse(Continuation):
@@ -169,5 +169,5 @@ class ServedPlayersResponse(PlayApiModel):
 
     rules: str
     games: dict[str, GamePlayers]
-    cluster_id: Annotated[str | None, Field(max_length=128)] = None  # of the cluster that the champions come from
+    cluster_id: Annotated[str | None, Field(max_length=128)] = None  # the cluster that the champions come from
     stale: bool = False  # this node is cut off from its cluster, which may have newer champions

@@ -21,11 +21,12 @@ from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.serving.schemas import SIMS_MAX
 
-SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
-SMALL_CELLS = 100  # larger boards get a share of the slots: their trees are larger, and their batches take longer
-LARGE_SHARE = 4
-CACHED_SEARCHES = 4  # of full length for each slot, 0.5 KB an evaluation: a game's next search reuses its previous one
-IDLE_S = 60.0  # after which an unused lane frees its memory, and its net if that was replaced
+SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # a lane's number of slots, by its largest budget
+SMALL_CELLS = 100  # larger boards get fewer slots: their trees are larger, and their batches take longer
+LARGE_SHARE = 4  # divides the slots on those boards
+# The cache holds this many full searches per slot, at 0.5 KB an evaluation. A game's next search reuses its last one.
+CACHED_SEARCHES = 4
+IDLE_S = 60.0  # a lane that is idle for this long frees its memory, and its net if that was replaced
 IDLE_LANES_MAX = 12
 LEVEL_SETTINGS = default_settings(LEVEL_SEARCH)
 
@@ -38,7 +39,7 @@ class SearchQuery:
     net: NamedEvaluator
     sims: int
     until: float  # when the search is cut short
-    root_logits: Mapping[int, float] | None = None  # of the only decisions that may be chosen; None: all legal ones
+    root_logits: Mapping[int, float] | None = None  # restricts the root to these decisions; None allows all legal ones
     settings: AnySettings = LEVEL_SETTINGS
 
 
@@ -46,36 +47,37 @@ class SearchQuery:
 class SearchResult:
     """What a search has found."""
 
-    ids: list[int]  # of the legal decisions
+    ids: list[int]  # the legal decisions
     priors: Float32Array  # [ids]
     values: list[float]  # win probability, by agent
     best: int
-    branches: dict[int, RootBranch]  # of the decisions that were visited
+    branches: dict[int, RootBranch]  # by visited decision
     sims: int  # the part of the budget that was spent
 
 
-FinishedSearches = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
+# Pairs of request number and result. The result is None if no slot became free before the deadline.
+FinishedSearches = list[tuple[int, SearchResult | None]]
 
 
 class EvaluatorSearchPool:
-    """The searches of one evaluator up to a certain length."""
+    """A lane: runs searches that share an evaluator, settings and a largest budget."""
 
     def __init__(self, first: SearchQuery, longest: int) -> None:
-        """A lane for the game and the evaluator of a query; `longest` is a key of SLOTS."""
+        """Create a lane for queries like `first`, with budgets up to `longest`, which is a key of SLOTS."""
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
         settings = first.settings
         if isinstance(settings, GumbelSettings):
             settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
         self.evaluator = first.net.evaluator
-        self._running: dict[int, tuple[int, SearchQuery]] = {}  # by slot
+        self._running: dict[int, tuple[int, SearchQuery]] = {}  # request number and query, by slot
         self.waiting: deque[tuple[int, SearchQuery]] = deque()
-        self.used_s = 0.0  # time that it has had, compared with the other busy lanes
+        self.used_s = 0.0  # virtual running time; the busy lane with the least goes next
         self.stepped_at = 0.0
 
     @property
     def is_busy(self) -> bool:
-        """Whether it has a search to work on."""
+        """Whether the lane has a running or waiting search."""
         return bool(self._running or self.waiting)
 
     def step(self, clock: Callable[[], float]) -> FinishedSearches:
@@ -83,11 +85,14 @@ class EvaluatorSearchPool:
         search = self._search
         self._start_queued_searches()
         slots = np.fromiter(self._running, np.int64)
-        if len(positions := search.collect_positions(slots)):
+        positions = search.collect_positions(slots)
+        if len(positions):
             search.feed_evaluation(self.evaluator.evaluate(positions))
+
         now = clock()
-        if late := [slot for slot, (_, it) in self._running.items() if it.until <= now]:
-            search.stop(np.array(late))
+        overdue_slots = [slot for slot, (_, query) in self._running.items() if query.until <= now]
+        if overdue_slots:
+            search.stop(np.array(overdue_slots))
         return [*self._pop_finished(search.finished(slots)), *self._drop_expired(now)]
 
     def cancel(self, number: int) -> None:
@@ -98,17 +103,19 @@ class EvaluatorSearchPool:
     def _start_queued_searches(self) -> None:
         if not self.waiting:
             return
-        free = [slot for slot in range(self._search.slots) if slot not in self._running][: len(self.waiting)]
-        if not free:
+        free_slots = [slot for slot in range(self._search.slots) if slot not in self._running][: len(self.waiting)]
+        if not free_slots:
             return
-        begun = {slot: self.waiting.popleft() for slot in free}
-        states = np.stack([it.game.row for _, it in begun.values()])
-        budgets = np.array([it.sims for _, it in begun.values()])
-        self._search.begin(np.array(free), states, budgets, np.ones(len(free), np.int64), noise=False)
-        for slot, (_, query) in begun.items():
+
+        new_searches = {slot: self.waiting.popleft() for slot in free_slots}
+        states = np.stack([query.game.row for _, query in new_searches.values()])
+        budgets = np.array([query.sims for _, query in new_searches.values()])
+        seeds = np.ones(len(free_slots), np.int64)
+        self._search.begin(np.array(free_slots), states, budgets, seeds, noise=False)
+        for slot, (_, query) in new_searches.items():
             if query.root_logits is not None:
                 self._search.restrict_root(slot, query.root_logits)
-        self._running |= begun
+        self._running |= new_searches
 
     def _pop_finished(self, slots: IntArray) -> FinishedSearches:
         if not len(slots):
@@ -126,17 +133,17 @@ class EvaluatorSearchPool:
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
 
     def _drop_expired(self, now: float) -> FinishedSearches:
-        late: FinishedSearches = [(number, None) for number, it in self.waiting if it.until <= now]
-        if late:
-            self.waiting = deque(it for it in self.waiting if it[1].until > now)
-        return late
+        expired_searches: FinishedSearches = [(number, None) for number, query in self.waiting if query.until <= now]
+        if expired_searches:
+            self.waiting = deque((number, query) for number, query in self.waiting if query.until > now)
+        return expired_searches
 
 
 class SearchScheduler:
     """All lanes of a worker. The caller limits the number of queries."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` gives the time in which queries state their deadline."""
+        """Create a scheduler whose queries state their deadlines in the time of `clock`."""
         self._clock = clock
         # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
         self._lanes: dict[tuple[str, int, str, AnySettings, int], EvaluatorSearchPool] = {}
@@ -152,14 +159,15 @@ class SearchScheduler:
 
     def enqueue_search(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
-        longest = min(it for it in SLOTS if it >= query.sims)
+        longest = min(limit for limit in SLOTS if limit >= query.sims)
         net = query.net
-        name = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
-        lane = self._lanes.get(name)
+        lane_key = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
+        lane = self._lanes.get(lane_key)
         if lane is None:
-            lane = self._lanes[name] = EvaluatorSearchPool(query, longest)
+            lane = self._lanes[lane_key] = EvaluatorSearchPool(query, longest)
         if not lane.is_busy:
-            lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
+            # An idle lane rejoins level with the busy ones, so it cannot save up time.
+            lane.used_s = min((other.used_s for other in self._lanes.values() if other.is_busy), default=0.0)
         lane.waiting.append((number, query))
 
     def cancel(self, number: int) -> None:
@@ -168,19 +176,21 @@ class SearchScheduler:
             lane.cancel(number)
 
     def step(self) -> FinishedSearches:
-        """Advance the busy lane that has had the least time; returns the searches that have ended."""
-        lane = min((it for it in self._lanes.values() if it.is_busy), key=lambda it: it.used_s, default=None)
-        ended = []
+        """Advance the busy lane that has had the least time, and return the searches that have ended."""
+        busy_lanes = [lane for lane in self._lanes.values() if lane.is_busy]
+        lane = min(busy_lanes, key=lambda lane: lane.used_s, default=None)
+        finished_searches = []
         if lane is not None:
-            begun = self._clock()
-            ended = lane.step(self._clock)
+            started_at = self._clock()
+            finished_searches = lane.step(self._clock)
             lane.stepped_at = self._clock()
-            lane.used_s += lane.stepped_at - begun
+            lane.used_s += lane.stepped_at - started_at
         self._free_idle_lanes()
-        return ended
+        return finished_searches
 
     def _free_idle_lanes(self) -> None:
-        idle = sorted(((it.stepped_at, name) for name, it in self._lanes.items() if not it.is_busy), reverse=True)
-        for rank, (at, name) in enumerate(idle):
-            if rank >= IDLE_LANES_MAX or self._clock() - at > IDLE_S:
-                del self._lanes[name]
+        idle_lanes = [(lane.stepped_at, lane_key) for lane_key, lane in self._lanes.items() if not lane.is_busy]
+        idle_lanes.sort(reverse=True)
+        for rank, (stepped_at, lane_key) in enumerate(idle_lanes):
+            if rank >= IDLE_LANES_MAX or self._clock() - stepped_at > IDLE_S:
+                del self._lanes[lane_key]

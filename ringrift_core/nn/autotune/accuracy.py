@@ -44,7 +44,7 @@ def total_variation(one: Evaluation, other: Evaluation, positions: Positions) ->
 def find_accurate_dtype(
     net: Net, device: torch.device, fastest: torch.dtype, positions: Positions, error_max: float
 ) -> torch.dtype:
-    """`fastest` if the net's outputs then stay within `error_max` of those in fp32, else a more precise type.
+    """Return `fastest` if the net's outputs stay within `error_max` of those in fp32, or else a more precise type.
 
     The reference is computed on the device too, because a core needs many seconds for a large net.
     """
@@ -61,7 +61,7 @@ def find_accurate_dtype(
         extra = ComputeFallback.PRECISION.log_extra if fallback == torch.float32 else None
         logger.warning("this net for %s %s in %s: falling back to %s", net.key, reason, *names, extra=extra)
         dtype = fallback
-    cuda_devices.release_memory()  # of the temporary copies
+    cuda_devices.release_memory()  # frees the temporary copies of the net
     return dtype
 
 

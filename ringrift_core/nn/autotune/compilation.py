@@ -17,8 +17,8 @@ from ringrift_core.nn.backends.compiled_trunk import describe_triton_tools
 from ringrift_core.nn.net_evaluator import NetEvaluator
 
 COMPILED_GAIN = 1.05  # a compiled net is used only if it is faster by more than this factor
-HEARTBEAT_S = 5.0  # between two heartbeats
-HEARTBEATS_MAX = 120  # a compiler that hangs for longer is to be noticed
+HEARTBEAT_S = 5.0  # interval between heartbeats
+HEARTBEATS_MAX = 120  # heartbeats then stop, so that a hanging compiler is noticed
 
 Beat = Callable[[], object]
 
@@ -34,7 +34,7 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     toolchain = describe_triton_tools()
     cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {toolchain}"
     with background_heartbeat(beat):
-        # `plain` is stored first: if compiling kills this process, the next ones do without for a while
+        # `plain` is stored first, so if compiling kills this process, the next ones skip it for a while.
         choice = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)
         if choice.compiled:
             evaluator.enable_compilation()
@@ -42,13 +42,15 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
 
 
 def benchmark_compiled(evaluator: NetEvaluator, plain: TunedSettings) -> TunedSettings:
-    """Time the evaluator and a compiled copy of it; `plain` if the compiler fails."""
+    """Time the evaluator and a compiled copy, and return the better settings. Return `plain` if compiling fails."""
     positions = random_positions(evaluator.net, evaluator.batch)
-    other = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)
-    fused, eager = (measure_throughput(partial(it.evaluate, positions), len(positions)) for it in (other, evaluator))
-    if other.compile_failed:  # both ran uncompiled, so any difference is noise
+    compiled_evaluator = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)
+    compiled_speed = measure_throughput(partial(compiled_evaluator.evaluate, positions), len(positions))
+    eager_speed = measure_throughput(partial(evaluator.evaluate, positions), len(positions))
+    if compiled_evaluator.compile_failed:  # both ran uncompiled, so any difference is noise
         return plain
-    return replace(plain, positions_per_s=max(fused, eager), compiled=fused > COMPILED_GAIN * eager)
+    is_faster = compiled_speed > COMPILED_GAIN * eager_speed
+    return replace(plain, positions_per_s=max(compiled_speed, eager_speed), compiled=is_faster)
 
 
 @contextmanager

@@ -32,14 +32,15 @@ from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions
 
 CPU_BATCHES = (64, 128, 256)
-CPU_FIRST = 16  # positions of the first call on a CPU, where it does not matter how many they are
+CPU_FIRST = 16  # size of the warm-up batch on a CPU, which need not match the timed one
 CUDA_BATCHES = (256, 512, 1024, 2048)
 BATCH_LIMIT_S = 1.0  # expected duration above which a batch size is not tried: every game in a batch waits for it
 PLIES = 30  # length of the random games whose positions are used for measuring
-PRECISION_ERROR_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could fail audits
-CHECK_POSITIONS = 64  # positions on which that is measured
+PRECISION_ERROR_MAX = 0.02  # largest policy distance from fp32; with more, honest guests could fail audits
+CHECK_POSITIONS = 64  # number of positions on which that distance is measured
+SEED_STEP = 104729  # a prime that spreads the seeds of the random games
 
-DETERMINISTIC = TunedSettings("fp32", 256, 0.0)
+DETERMINISTIC = TunedSettings(precision="fp32", batch=256, positions_per_s=0.0)
 
 
 def get_tuned_settings(net: Net, device: torch.device) -> TunedSettings:
@@ -57,7 +58,7 @@ def supported_precisions(device: torch.device) -> dict[str, torch.dtype]:
 
 
 def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
-    """Time each precision with growing batches; of the settings that are almost the fastest, the smallest batch.
+    """Time each precision with growing batches, and return the smallest batch that is almost the fastest.
 
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
@@ -73,10 +74,12 @@ def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
             if results and batch / results[-1].positions_per_s > BATCH_LIMIT_S:
                 break
             evaluator.batch = batch
-            part = split_positions(positions, batch)[0]
-            first = split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0]
-            speed = measure_throughput(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
+            timed_batch = split_positions(positions, batch)[0]
+            warm_up_batch = split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0]
+            warm_up = partial(evaluator.evaluate, warm_up_batch)
+            speed = measure_throughput(partial(evaluator.evaluate, timed_batch), len(timed_batch), warm_up)
             results.append(TunedSettings(precision, batch, speed))
+            # Give up on a precision that starts far slower than the first one did.
             if timings and SLOWDOWN_MAX * results[0].positions_per_s < timings[0].positions_per_s:
                 break
         timings.extend(results)
@@ -91,15 +94,15 @@ def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
 
 def _smallest_fast_batch(timings: list[TunedSettings]) -> TunedSettings:
     """The smallest batch among the settings that are almost as fast as the fastest."""
-    enough = max(timing.positions_per_s for timing in timings) / SPEEDUP_MIN
-    fast = (timing for timing in timings if timing.positions_per_s >= enough)
-    return min(fast, key=lambda timing: (timing.batch, -timing.positions_per_s))
+    speed_min = max(timing.positions_per_s for timing in timings) / SPEEDUP_MIN
+    fast_timings = (timing for timing in timings if timing.positions_per_s >= speed_min)
+    return min(fast_timings, key=lambda timing: (timing.batch, -timing.positions_per_s))
 
 
 def random_positions(net: Net, count: int) -> Positions:
-    """Up to `count` positions from the middle of random games."""
+    """Generate up to `count` positions from the middle of random games."""
     batch = GameBatch.start(net.key, 2 * count)
-    batch.play_random(np.arange(1, 2 * count + 1) * 104729, PLIES)
+    batch.play_random(np.arange(1, 2 * count + 1) * SEED_STEP, PLIES)
     batch.advance()
     batch = batch.copy(np.flatnonzero(~batch.over)[:count])
     states = batch.states.copy()
@@ -107,7 +110,7 @@ def random_positions(net: Net, count: int) -> Positions:
 
 
 def choose_device(name: str) -> torch.device:
-    """The device with a name; `auto` is CUDA if available, else the CPU. StorageError if it does not exist."""
+    """Return a device by its name, where `auto` prefers CUDA. Raises StorageError if it does not exist."""
     if name == "auto":
         name = "cuda" if cuda_devices.gpu_count() else "cpu"
     if re.fullmatch(r"cpu|cuda(:[0-9]+)?", name) is None:
@@ -141,7 +144,7 @@ def load_net_into_evaluator(evaluator: NetEvaluator, net: Net) -> None:
 
 
 def choose_safe_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
-    """`fastest` if this net stays within the error limit in it, else a more precise type."""
+    """Return `fastest` if this net is accurate enough in that type, or else a more precise type."""
     if fastest == torch.float32:
         return fastest
     return find_accurate_dtype(net, device, fastest, random_positions(net, CHECK_POSITIONS), PRECISION_ERROR_MAX)

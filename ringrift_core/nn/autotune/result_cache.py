@@ -30,10 +30,10 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.gpu_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
 
-VALID_S = 600.0  # an entry that no second measurement has confirmed
+VALID_S = 600.0  # lifetime of an entry that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
 WAIT_S = 60.0  # longest wait for another process that measures the same device
-POLL_S = 0.1  # between two polls during that wait
+POLL_S = 0.1  # polling interval during that wait
 FORMAT = "ringrift.tuning/1"
 FILE_BYTES_MAX = 1 << 16
 
@@ -49,11 +49,11 @@ class CachedTuning:
     valid_s: float = 0.0
 
     def is_unexpired(self, now: float) -> bool:
-        """Whether it can be used without a new measurement; not if it comes from the future, as the clock was wrong."""
+        """Whether the entry is still valid. One from the future is not, because the clock was wrong."""
         return -VALID_S <= now - self.measured_at < self.valid_s
 
     def after_remeasuring(self, choice: TunedSettings, now: float) -> "CachedTuning":
-        """The result of the next measurement: valid for twice as long if it is the same."""
+        """Return the entry for a new measurement. It is valid for twice as long if it confirms this one."""
         valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.has_same_settings(self.choice) else 0.0
         return CachedTuning(choice, now, max(VALID_S, valid_s))
 
@@ -71,12 +71,13 @@ def load_or_measure(
     *,
     meanwhile: TunedSettings | None = None,
 ) -> TunedSettings:
-    """The valid settings for `key` in the cache folder; else call `measure` and store its result there.
+    """Return the cached settings for `key`. If none are valid, call `measure` and cache its result.
 
     Only one process at a time measures a device. The others use the last entry even if it is no longer valid, or wait
     for the first one. Where nothing can be written every process measures.
 
-    `meanwhile` is used instead of waiting. It is also stored before measuring, and stays if that ends the process.
+    If `meanwhile` is given, it is returned instead of waiting. It is also cached before measuring, so that it remains
+    if the measurement kills the process.
     """
     folder = cache_dir() / "tuning"
     path = folder / f"{short_digest(key)}.json"
@@ -85,34 +86,35 @@ def load_or_measure(
         lock = _open_lock(folder / f"{short_digest(_unique_device_name(device))}.lock", stack)
         while True:
             has_lock = _try_lock(lock)
-            known = _read_entry(path, key)  # after taking the lock, or the result of its last owner would be missed
-            if known is not None and (not has_lock or known.is_unexpired(clock())):
-                return known.choice
+            entry = _read_entry(path, key)  # after taking the lock, or the result of its last owner would be missed
+            if entry is not None and (not has_lock or entry.is_unexpired(clock())):
+                return entry.choice
             if meanwhile is not None and not has_lock:
                 return meanwhile
             if has_lock or monotonic() - started > WAIT_S:
                 break
             sleep(POLL_S)
+
         if meanwhile is not None:
-            _write_entry(path, key, (known or CachedTuning(meanwhile)).after_remeasuring(meanwhile, clock()))
+            _write_entry(path, key, (entry or CachedTuning(meanwhile)).after_remeasuring(meanwhile, clock()))
         choice = measure()
         cuda_devices.release_memory()  # what the largest batch needed
-        _write_entry(path, key, (known or CachedTuning(choice)).after_remeasuring(choice, clock()))
+        _write_entry(path, key, (entry or CachedTuning(choice)).after_remeasuring(choice, clock()))
         return choice
 
 
 def load_or_pin_settings(path: Path, key: str, choose: Measure) -> TunedSettings:
-    """The settings for `key` in the file at `path`, which never expire; else call `choose` and store its result."""
-    known = _read_entry(path, key)
-    if known is not None:
-        return known.choice
+    """Return the settings for `key` from a file, where they never expire. If absent, store those of `choose`."""
+    entry = _read_entry(path, key)
+    if entry is not None:
+        return entry.choice
     choice = choose()
     _write_entry(path, key, CachedTuning(choice))
     return choice
 
 
 def short_digest(text: str) -> str:
-    """A short name for a file, from a string."""
+    """Hash a string to a short file name."""
     return sha256(text.encode()).hexdigest()[:16]
 
 
@@ -122,7 +124,7 @@ def _unique_device_name(device: torch.device) -> str:
 
 
 def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
-    """The file to lock until `stack` is closed; None where it cannot be made."""
+    """Open the lock file until `stack` is closed. Return None if it cannot be created."""
     try:
         make_folder(path.parent)
         return stack.enter_context(path.open("a", encoding="utf-8"))
@@ -131,7 +133,7 @@ def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
 
 
 def _try_lock(lock: TextIO | None) -> bool:
-    """Try to lock the file; also True if that is impossible. The lock ends with its process."""
+    """Try to lock the file. Return False only if another process holds the lock."""
     try:
         if lock is not None:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -143,7 +145,7 @@ def _try_lock(lock: TextIO | None) -> bool:
 
 
 def _read_entry(path: Path, key: str) -> CachedTuning | None:
-    """None unless the file is valid and has this cache key."""
+    """Read a cache file. Return None unless it is valid and has this key."""
     try:
         entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
     except (StorageError, ValueError, RecursionError):
@@ -151,20 +153,20 @@ def _read_entry(path: Path, key: str) -> CachedTuning | None:
     match entry:
         case {"form": stored_format} if stored_format != FORMAT:
             return None
-        case {"question": str(stored_key), "choice": [str(precision), int(batch), float(rate), int(threads), *more]}:
+        case {"question": str(stored_key), "choice": [str(precision), int(batch), float(rate), int(threads), *flags]}:
             if stored_key != key or precision not in PRECISION_NAMES.values() or batch <= 0 or threads <= 0:
                 return None
-            choice = TunedSettings(precision, batch, rate, threads, compiled=more == [True])
+            choice = TunedSettings(precision, batch, rate, threads, compiled=flags == [True])
         case _:
             return None
     match entry:
         case {"measured_at": float(measured_at), "valid_s": float(valid_s)} if 0 <= valid_s <= VALID_S_MAX:
             return CachedTuning(choice, measured_at, valid_s)
-    return CachedTuning(choice)  # of a version that stored no times, or of a training run
+    return CachedTuning(choice)  # older releases and training runs store no times
 
 
 def _write_entry(path: Path, key: str, tuning: CachedTuning) -> None:
-    """Does nothing if the folder is not writable."""
+    """Write a cache file, unless the folder is not writable."""
     entry: dict[str, object] = {"form": FORMAT, "question": key, "choice": astuple(tuning.choice)}
     if tuning.valid_s:
         entry |= {"measured_at": tuning.measured_at, "valid_s": tuning.valid_s}

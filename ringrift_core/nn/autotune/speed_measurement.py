@@ -13,12 +13,12 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.gpu_transfer import CPU
 
 PRECISIONS = {"fp32": torch.float32, "bf16": torch.bfloat16}
-CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # of evaluations; the one that is fastest on most CPUs first
+CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # for inference; the fastest on most CPUs comes first
 GPU_PRECISIONS = {**PRECISIONS, "fp16": torch.float16}
 PRECISION_NAMES = {dtype: name for name, dtype in (CPU_PRECISIONS | GPU_PRECISIONS).items()}
-NATIVE_BF16_GAIN = 1.5  # over fp32; a GPU that reaches it computes bf16 in hardware
+NATIVE_BF16_GAIN = 1.5  # a GPU with this speedup over fp32 computes bf16 in hardware
 FP16_GAIN = 1.15  # fp16 can overflow, so it is chosen only if it is faster than the others by this factor
-PASSES_MIN = 3  # timed at least, unless they are long
+PASSES_MIN = 3  # at least this many passes are timed, unless they exceed LONG_S
 SHORT_S = 0.05  # short passes are repeated for at least this time
 LONG_S = 0.5  # after this time no further pass is timed
 SLOWDOWN_MAX = 2.0  # settings that are more than this many times slower than others are not tried further
@@ -33,7 +33,7 @@ class TunedSettings:
     batch: int
     positions_per_s: float  # 0 when it was not measured
     threads: int = 1
-    compiled: bool = False  # by torch.compile
+    compiled: bool = False  # whether torch.compile is used
 
     def has_same_settings(self, other: "TunedSettings") -> bool:
         """Whether only the speeds differ."""
@@ -55,7 +55,7 @@ def describe_hardware(device: torch.device) -> str:
 def fp16_if_faster(
     fp32: TunedSettings, bf16: TunedSettings, measure_fp16: Callable[[], TunedSettings]
 ) -> TunedSettings | None:
-    """The settings for fp16 on a GPU whose bf16 is slow, if they are clearly faster.
+    """Measure fp16 if a GPU's bf16 is slow. Return its settings if it is clearly the fastest, and otherwise None.
 
     This is measured because `torch.cuda.is_bf16_supported()` is also true where bf16 is emulated, as on a T4.
     """
@@ -68,12 +68,14 @@ def fp16_if_faster(
 def measure_throughput(
     once: Callable[[], object], positions: int, warm_up: Callable[[], object] | None = None
 ) -> float:
-    """Positions per second of `once`, which processes `positions`.
+    """Measure the positions per second of `once`, which processes `positions` positions per call.
 
     The first call, or `warm_up` instead, does not count, however long it takes: on a GPU it loads kernels. Of the
     others the fastest counts, because other work on the machine can only make a pass slower.
     """
-    (warm_up or once)()
+    first_call = warm_up or once
+    first_call()
+
     passes: list[float] = []
     while sum(passes) < (SHORT_S if len(passes) >= PASSES_MIN else LONG_S):
         started = perf_counter()

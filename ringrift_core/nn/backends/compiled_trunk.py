@@ -21,7 +21,7 @@ from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.nn.net import Net, TrunkFn
 from ringrift_core.storage import make_writable_folder
 
-COMPILED_BATCH_MIN = 32  # smaller batches run uncompiled: for a single position the compiler would start again
+COMPILED_BATCH_MIN = 32  # smaller batches run uncompiled: a single position would trigger a recompilation
 BACKEND: dict[str, Any] = {
     "backend": "inductor",
     "options": {"compile_threads": 1},  # otherwise it starts up to 32 processes, each with its own PyTorch
@@ -45,7 +45,7 @@ class CompiledTrunk:
         return self._fused is None
 
     def __call__(self, x: Tensor) -> tuple[Tensor, Tensor]:
-        """As `Net.trunk`; where compiling fails, the trunk runs uncompiled from then on."""
+        """Run the trunk. If compiling fails, it runs uncompiled from then on."""
         if self._fused is None or len(x) < COMPILED_BATCH_MIN:
             return self._eager(x)
         try:
@@ -84,13 +84,13 @@ def use_compiler_cache() -> AbstractContextManager[None]:
 
 
 def describe_triton_tools() -> str:
-    """Which of the tools that Triton needs are installed; a cached failure is valid only while this stays the same."""
+    """Describe the installed tools that Triton needs. A cached failure is valid only while this stays the same."""
     compiler = shutil.which("gcc") or shutil.which("clang") or "no C compiler"
     has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
     return f"{compiler} {'with' if has_headers else 'without'} Python.h"
 
 
 def summarize_compile_error(error: Exception) -> str:
-    """The first line of what went wrong in the compiler, without the layers around it."""
+    """Return the first line of the compiler's own error, without PyTorch's wrapper."""
     inner = getattr(error, "inner_exception", error)
     return (str(inner).strip() or type(inner).__name__).splitlines()[0]

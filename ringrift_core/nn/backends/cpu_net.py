@@ -18,16 +18,16 @@ from ringrift_core.nn.kernels.arrays import BIAS, CELL, LANDING, NONE, PLANE, Po
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
 
-FP32_BATCH_MIN = LANES // 4  # positions; in fp32 they take as long as LANES
+FP32_BATCH_MIN = LANES // 4  # smallest batch worth running in fp32, where it takes as long as LANES positions
 
 
 class CpuNet:
     """A copy of a frozen net's weights. Not thread-safe: calls share their scratch memory."""
 
     def __init__(self, net: Net, *, int8: bool = False) -> None:
-        """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
-        self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
-        self._net = net  # for the few numbers that a position has besides its cells
+        """Pack a net's weights. With `int8`, the convolutions are quantised (kernels/int8_trunk.py)."""
+        self.batch_min = 1 if int8 else FP32_BATCH_MIN  # PyTorch is faster for smaller batches
+        self._net = net  # PyTorch still computes the global features and the value head
         board = Board.of(net.key.board_type)
         matrices = packing.PackedMatrices()
         blocks, biases = packing.pack_residual_blocks(net, matrices)
@@ -53,18 +53,20 @@ class CpuNet:
             inputs.cells.flatten(1).numpy(),
             packing.pad_channels(net, net.stem.globals(vector), 1).numpy(),
             offsets,
-            *(it.numpy() for it in (inputs.ids, inputs.member_of, inputs.member_cell)),
+            *(tensor.numpy() for tensor in (inputs.ids, inputs.member_of, inputs.member_cell)),
             logits,
             pooled,
         )
         kernel_args = map(jit.as_kernel_arg, arrays)
         forward.run_forward_pass(self._trunk, self._quantized, self._policy, self._scratch, *kernel_args)
-        win = net.win(net.summary(packing.trim_channels(net, torch.from_numpy(pooled)), vector))
+
+        pooled_features = packing.trim_channels(net, torch.from_numpy(pooled))
+        win = net.win(net.summary(pooled_features, vector))
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 
 def pack_policy_head(net: Net, board: Board, matrices: packing.PackedMatrices) -> PolicyHeadArrays:
-    """The arrays of a policy head; its matrices go to `matrices`."""
+    """Pack the policy head for the kernels, and append its matrices to `matrices`."""
     policy = net.policy
     arrays = {
         "planes_bias": broadcast_bias_to_lanes(policy.out.bias),
@@ -80,20 +82,24 @@ def pack_policy_head(net: Net, board: Board, matrices: packing.PackedMatrices) -
 
 
 def broadcast_bias_to_lanes(bias: Tensor) -> packing.Array:
-    """A bias as [output][lane], with as many outputs as the matrix has in `PackedMatrices`."""
+    """Repeat a bias as [output][lane], padded to as many outputs as its packed matrix has."""
     array: packing.Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
     return array
 
 
 def build_logit_index(policy: PolicyHead, board: Board) -> packing.Array:
-    """The `ids` of `PolicyHeadArrays`: where the kernel finds the logit of each action."""
+    """Build `PolicyHeadArrays.ids`, which tells the kernel where to find the logit of each action."""
     first = board.actions.first
     index = np.full((board.actions.size, 4), NONE, np.int32)
     index[:, CELL], index[:, PLANE] = np.divmod(policy.place_of.numpy(), policy.planes)
+
     special = index[first[ActionKind.SPECIAL] :]
-    special[:, CELL], special[:, PLANE] = board.cell_count, np.arange(len(special))
+    special[:, CELL] = board.cell_count
+    special[:, PLANE] = np.arange(len(special))
+
     rays = index[first[ActionKind.RAY] : first[ActionKind.LINE_ALL]]
     rays[:, CELL] = policy.ray_from.numpy()
     rays[:, PLANE] = policy.planes
-    rays[:, LANDING], rays[:, BIAS] = policy.ray_to.numpy(), policy.ray_bias.numpy()
+    rays[:, LANDING] = policy.ray_to.numpy()
+    rays[:, BIAS] = policy.ray_bias.numpy()
     return index

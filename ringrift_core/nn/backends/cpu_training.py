@@ -23,7 +23,7 @@ SliceWorker = Callable[[slice, slice], None]  # takes some groups of a batch, an
 
 
 class CpuTrainingNet(nn.Module):
-    """Computes what its net computes, and the gradient."""
+    """Wraps a net so that our kernels compute the forward and backward pass of its trunk."""
 
     def __init__(self, net: Net) -> None:
         super().__init__()
@@ -51,18 +51,18 @@ class TrunkLayout:
         self.net = net
         with torch.no_grad():
             self.blocks, _ = packing.pack_residual_blocks(net, packing.PackedMatrices())
-        seen = packing.list_neighbour_taps(Board.of(net.key.board_type))
-        seeing: packing.NeighbourTaps = [[] for _ in seen]
-        for cell, pairs in enumerate(seen):
+        taps = packing.list_neighbour_taps(Board.of(net.key.board_type))
+        reverse_taps: packing.NeighbourTaps = [[] for _ in taps]
+        for cell, pairs in enumerate(taps):
             for other, tap in pairs:
-                seeing[other].append((cell, tap))
-        self.neighbours = packing.pack_neighbour_taps(seen, net)  # the cells that each cell reads
-        self.reverse_neighbours = packing.pack_neighbour_taps(seeing, net)  # the cells that read it
-        self.spare: list[packing.Array] = []  # the large array of the last step: new memory takes time
+                reverse_taps[other].append((cell, tap))
+        self.neighbours = packing.pack_neighbour_taps(taps, net)  # the cells that each cell reads
+        self.reverse_neighbours = packing.pack_neighbour_taps(reverse_taps, net)  # the cells that read it
+        self.spare: list[packing.Array] = []  # the last step's activation buffer, reused because allocating is slow
 
     @property
     def matrix_slices(self) -> list[tuple[slice, int, int]]:
-        """Slice, inputs and taps of each matrix of the blocks; all have as many outputs as the net has channels."""
+        """The (slice, inputs, taps) of each packed matrix of the blocks. Each has one output per channel."""
         channels = packing.padded_channels(self.net)
         kinds = ((FIRST, channels, TAPS), (SECOND, channels, TAPS), (POOL, 2 * channels, 1))
         return [
@@ -73,7 +73,7 @@ class TrunkLayout:
         ]
 
     def transpose_weights(self, weights: Tensor) -> Tensor:
-        """The matrices with inputs and outputs exchanged, each in the same place."""
+        """Return the packed matrices with inputs and outputs exchanged, at the same offsets."""
         transposed = torch.empty_like(weights)
         for span, inputs, taps in self.matrix_slices:
             matrix = weights[span].view(-1, taps, inputs, OUTPUTS).permute(2, 0, 3, 1).reshape(inputs, -1, taps)
@@ -83,7 +83,7 @@ class TrunkLayout:
         return transposed
 
     def reorder_gradients(self, gradients: Tensor) -> Tensor:
-        """The gradients that `trunk_backward` computes, in the order of the matrices."""
+        """Rearrange the gradients from `trunk_backward` into the layout of the packed matrices."""
         reordered = torch.empty_like(gradients)
         for span, inputs, taps in self.matrix_slices:
             tiles = gradients[span].view(taps, inputs // OUTPUTS, -1, OUTPUTS, LANES).permute(2, 4, 1, 3, 0)
@@ -93,13 +93,13 @@ class TrunkLayout:
         return reordered
 
     def activation_buffer(self, groups: int) -> packing.Array:
-        """An array for what a gradient needs of the forward pass."""
+        """Return a buffer for the activations that the backward pass needs, reusing the last one if it fits."""
         shape = (groups, 2 * len(self.blocks) + 1, self.net.grid.cells, packing.padded_channels(self.net) * LANES)
         spare = self.spare.pop() if self.spare else np.empty(0)
         return spare if spare.shape == shape else packing.aligned_zeros(*shape)
 
     def gradient_scratch(self) -> trunk_backprop.GradScratch:
-        """Scratch memory of a gradient."""
+        """Allocate one thread's scratch memory for the backward pass."""
         cells = self.net.grid.cells
         channels = packing.padded_channels(self.net)
         rows = dict.fromkeys(("x", "active", "hidden", "inputs", "outputs"), cells)
@@ -116,49 +116,56 @@ class TrunkAutogradFunction(torch.autograd.Function):
     def forward(
         context: Any, layout: TrunkLayout, cells: Tensor, shift: Tensor, *weights: Tensor  # noqa: ANN401
     ) -> tuple[Tensor, Tensor]:  # fmt: skip
-        """The output [k, cells, channels] and its pooled features [k, 2 * channels]."""
+        """Return the trunk's output [k, cells, channels] and its pooled features [k, 2 * channels]."""
         table, matrices, biases = weights
         trunk: Any = packing.pack_trunk(layout.net, table, matrices, layout.blocks, biases, layout.neighbours)
-        saved = layout.activation_buffer(-(-len(cells) // LANES))
-        seen = cells.numpy()
+        group_count = -(-len(cells) // LANES)  # rounded up
+        activations = layout.activation_buffer(group_count)
+        observations = cells.numpy()
         channels = packing.padded_channels(layout.net)
-        moved = shift.detach().numpy()
+        shifts = shift.detach().numpy()
         out, pooled = (np.empty((len(cells), rows * channels), np.float32) for rows in (layout.net.grid.cells, 2))
 
         def work(groups: slice, rows: slice) -> None:
-            arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
+            arrays: Any = (observations[rows], shifts[rows], activations[groups], out[rows], pooled[rows])
             trunk_backprop.trunk_forward(trunk, packing.allocate_scratch(layout.net), *arrays)
 
-        split_batch_over_threads(work, len(saved))
+        split_batch_over_threads(work, len(activations))
         context.layout = layout
-        context.activations = saved
+        context.activations = activations
         context.save_for_backward(cells, *weights)
         return torch.from_numpy(out).view(len(cells), -1, channels), torch.from_numpy(pooled)
 
     @staticmethod
     def backward(context: Any, out: Tensor, pooled: Tensor) -> tuple[Tensor | None, ...]:  # noqa: ANN401
-        """The gradients of shift, table, matrices and biases."""
+        """Return the gradients of shift, table, matrices and biases, given those of the two outputs."""
         layout = context.layout
-        saved = context.activations
+        activations = context.activations
         cells, table, matrices, biases = context.saved_tensors
         transposed = layout.transpose_weights(matrices.detach())
         trunk: Any = packing.pack_trunk(layout.net, table, transposed, layout.blocks, biases, layout.reverse_neighbours)
-        given: list[Any] = [it.contiguous().flatten(1).numpy() for it in (cells, out, pooled)]
+        batch_arrays: list[Any] = [tensor.contiguous().flatten(1).numpy() for tensor in (cells, out, pooled)]
         shift: Any = np.zeros((len(cells), packing.padded_channels(layout.net)), np.float32)
         partials: list[tuple[packing.Array, ...]] = []
 
         def work(groups: slice, rows: slice) -> None:
-            own: Any = tuple(packing.aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
-            partials.append(own)
-            seen, of_out, of_pooled = (it[rows] for it in given)
+            thread_grads: Any = tuple(
+                packing.aligned_zeros(*weight.shape) for weight in (table, matrices, trunk.biases)
+            )
+            partials.append(thread_grads)
+            observations, out_grad, pooled_grad = (array[rows] for array in batch_arrays)
             scratch = layout.gradient_scratch()
-            trunk_backprop.trunk_backward(trunk, scratch, seen, saved[groups], of_out, of_pooled, shift[rows], *own)
+            trunk_backprop.trunk_backward(
+                trunk, scratch, observations, activations[groups], out_grad, pooled_grad, shift[rows], *thread_grads
+            )
 
-        split_batch_over_threads(work, len(saved))
-        layout.spare = [saved]
-        of_table, of_matrices, of_biases = (torch.from_numpy(np.sum(it, 0)) for it in zip(*partials, strict=True))
-        of_biases = of_biases.view(*biases.shape, LANES).sum(2)
-        return None, None, torch.from_numpy(shift), of_table, layout.reorder_gradients(of_matrices), of_biases
+        split_batch_over_threads(work, len(activations))
+        layout.spare = [activations]
+
+        totals = [torch.from_numpy(np.sum(grads, 0)) for grads in zip(*partials, strict=True)]
+        table_grad, matrix_grad, bias_grad = totals
+        bias_grad = bias_grad.view(*biases.shape, LANES).sum(2)
+        return None, None, torch.from_numpy(shift), table_grad, layout.reorder_gradients(matrix_grad), bias_grad
 
 
 def split_batch_over_threads(work: SliceWorker, groups: int) -> None:
@@ -169,5 +176,5 @@ def split_batch_over_threads(work: SliceWorker, groups: int) -> None:
         work(*parts[0])
         return
     with ThreadPoolExecutor(len(parts)) as pool:
-        for done in [pool.submit(work, *part) for part in parts]:
-            done.result()
+        for future in [pool.submit(work, *part) for part in parts]:
+            future.result()

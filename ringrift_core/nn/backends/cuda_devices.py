@@ -38,5 +38,5 @@ def synchronize(device: torch.device) -> None:
 
 
 def release_memory() -> None:
-    """Return GPU memory that PyTorch keeps in reserve, so that other processes can use it; nothing without a GPU."""
+    """Release the GPU memory that PyTorch keeps in reserve, for other processes. Does nothing without a GPU."""
     torch.cuda.empty_cache()

@@ -31,12 +31,12 @@ class GpuNet:
     """A copy of a net on a GPU; each batch takes one copy to the GPU and one wait."""
 
     def __init__(self, net: Net, device: torch.device, dtype: torch.dtype, *, compiled: bool = False) -> None:
-        """`compiled`: torch.compile fuses operations; the first call can take minutes (compiled_trunk.py)."""
+        """Copy a net to a GPU. With `compiled`, the first call can take minutes (compiled_trunk.py)."""
         self.computed_on = ""  # UUID of the GPU that held the first result
         self._device = device
         self._pinned = device.type == "cuda"
         self._module: Any = torch.get_device_module(device)
-        # in the memory format of the inputs; otherwise each convolution would convert its weights
+        # Use the memory format of the inputs, or each convolution would convert its weights.
         self._net: Net = deepcopy(net).to(device, dtype).freeze().to(memory_format=torch.channels_last)  # type: ignore[call-overload]
         self._trunk = CompiledTrunk(self._net) if compiled else None
         self._stream = self._module.current_stream(device)
@@ -70,7 +70,7 @@ class GpuNet:
         return NetInputs(**unpack_tensors(block, arrays))
 
     def _copy_to_host(self, logits: Tensor, win: Tensor) -> NetResult:
-        copies = [torch.empty(it.shape, dtype=it.dtype, pin_memory=self._pinned) for it in (logits, win)]
+        copies = [torch.empty(tensor.shape, dtype=tensor.dtype, pin_memory=self._pinned) for tensor in (logits, win)]
         for target, source in zip(copies, (logits, win), strict=True):
             target.copy_(source, non_blocking=True)
         self._fetched.record(self._stream)

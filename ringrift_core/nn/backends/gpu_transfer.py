@@ -10,19 +10,20 @@ from torch import Tensor
 from ringrift_core.nn.backends import cuda_devices
 
 CPU = "cpu"
-ALIGNED_BYTES = 64  # each tensor of a block begins at a multiple of it
+ALIGNED_BYTES = 64  # each tensor of a block begins at a multiple of this
 
 
 def pack_arrays(arrays: Mapping[str, npt.NDArray[Any]], *, pinned: bool) -> Tensor:
     """Copy all arrays into one block of bytes, so that a single transfer moves them."""
-    block = torch.empty(sum(aligned_size_bytes(it) for it in arrays.values()), dtype=torch.uint8, pin_memory=pinned)
+    size_bytes = sum(aligned_size_bytes(array) for array in arrays.values())
+    block = torch.empty(size_bytes, dtype=torch.uint8, pin_memory=pinned)
     for name, view in unpack_tensors(block, arrays).items():
         view.copy_(torch.from_numpy(arrays[name]))
     return block
 
 
 def unpack_tensors(block: Tensor, arrays: Mapping[str, npt.NDArray[Any]]) -> dict[str, Tensor]:
-    """Tensors that share the memory of a block made by `pack_arrays`, on any device: one for each of `arrays`."""
+    """Return a view into a block made by `pack_arrays` for each of `arrays`. The block may be on any device."""
     tensors = {}
     first = 0
     for name, array in arrays.items():

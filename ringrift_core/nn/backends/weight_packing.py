@@ -20,7 +20,7 @@ NeighbourTaps = list[list[tuple[int, int]]]  # for each cell, other cells with t
 
 
 class PackedMatrices:
-    """Matrices one after the other."""
+    """Collects weight matrices in the kernels' layout, to be concatenated into one array."""
 
     def __init__(self) -> None:
         self.parts: list[Tensor] = []
@@ -32,25 +32,27 @@ class PackedMatrices:
         weight = F.pad(weight, (0, 0, 0, 0, 0, -len(weight) % OUTPUTS))
         parts = weight.view(-1, OUTPUTS, *weight.shape[1:]).permute(0, 3, 2, 1).flatten()
         start = self._count
-        self._count = self._count + len(parts)
+        self._count += len(parts)
         self.parts.append(parts)
         return start
 
 
 def aligned_zeros(*shape: int) -> Array:
-    """Floats that begin at a cache line, unlike those of numpy: a register that lies across two takes twice as long."""
+    """Allocate float32 zeros aligned to a cache line. numpy's are not, and a load across two lines is twice as slow."""
     return torch.zeros(shape).numpy()
 
 
 def padded_channels(net: Net) -> int:
-    """The channels that the kernels compute: they work on whole registers, and check no bounds."""
+    """Round a net's channels up to a multiple of LANES, because the kernels work on whole registers."""
     return net.arch.channels + -net.arch.channels % LANES
 
 
 def pad_channels(net: Net, tensor: Tensor, *axes: int) -> Tensor:
     """Pad each set of channels along the axes with zeros to `padded_channels`; pooled features are two such sets."""
     missing = padded_channels(net) - net.arch.channels
-    for axis in axes if missing else ():
+    if not missing:
+        return tensor
+    for axis in axes:
         sets = torch.unflatten(tensor.movedim(axis, -1), -1, (-1, net.arch.channels))
         tensor = F.pad(sets, (0, missing)).flatten(-2).movedim(-1, axis).contiguous()
     return tensor
@@ -80,18 +82,19 @@ def pack_residual_blocks(net: Net, matrices: PackedMatrices) -> tuple[Array, Ten
 
 
 def cell_embedding_table(net: Net) -> Tensor:
-    """What each value of each cell field adds to a cell, [values, channels]."""
+    """Compute the embedding of each value of each cell field, [values, channels]."""
     return pad_channels(net, net.stem.planes @ net.stem.cells.weight.t(), 1)
 
 
 def pack_trunk(
     net: Net, table: Tensor, matrices: Tensor, blocks: Array, biases: Tensor, seen: tuple[Array, Array]
 ) -> TrunkWeightArrays:
-    """The trunk with these weights; `seen` as from `pack_neighbour_taps`."""
+    """Assemble the trunk's arrays for the kernels. `seen` is the result of `pack_neighbour_taps`."""
     stem = net.stem
+    least_values = ~stem.planes[stem.start].any(1)  # 1 for the fields whose value 0 sets no plane
     arrays = {
         "table": table.detach().numpy(),
-        "fields": torch.stack([stem.start, stem.last, ~stem.planes[stem.start].any(1)], 1).long().numpy(),
+        "fields": torch.stack([stem.start, stem.last, least_values], 1).long().numpy(),
         "matrices": matrices.detach().numpy(),
         "blocks": blocks,
         "biases": biases.detach().repeat_interleave(LANES, 1).numpy(),
@@ -102,7 +105,7 @@ def pack_trunk(
 
 
 def allocate_scratch(net: Net, planes: int = 0) -> Scratch:
-    """Scratch memory of a forward pass, with that many numbers for the planes of a cell."""
+    """Allocate the scratch memory of a forward pass, with `planes` floats per cell for the policy planes."""
     cells = net.grid.cells
     size = padded_channels(net) * LANES
     shapes: dict[str, tuple[int, ...]] = {
@@ -118,19 +121,29 @@ def allocate_scratch(net: Net, planes: int = 0) -> Scratch:
 
 
 def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> Int8Trunk:
-    """The blocks of a net in int8, given the neighbours of its cells; without matrices unless they are `used`."""
+    """Quantise and pack a net's residual blocks, given the neighbour taps of its cells.
+
+    Unless `used` is set, the result has no matrices, which makes the forward pass run in fp32.
+    """
     channels = padded_channels(net)
     cells = len(pairs)
-    taps = sorted({tap for it in pairs for _, tap in it})
+    taps = sorted({tap for cell_pairs in pairs for _, tap in cell_pairs})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
-    weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
-    whole, scales, input_scales = quantize_weights(pad_channels(net, weights, 1, 2))
-    parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
+
+    # Quantise the convolutions, and arrange their bytes as [part][tap][quad][output][input of the quad].
+    convolutions = [module for module in blocks.modules() if isinstance(module, nn.Conv2d)]
+    weights = torch.stack([conv.weight for conv in convolutions]).flatten(3)[..., taps]
+    int8_weights, scales, input_scales = quantize_weights(pad_channels(net, weights, 1, 2))
+    parts = int8_weights.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
     no_pool = torch.zeros(net.arch.channels, 2 * net.arch.channels)
     pools = [pad_channels(net, getattr(block.pool, "weight", no_pool), 0, 1).t() for block in blocks]
+
+    # Find the neighbour at each tap, for whole tiles of cells. The index `cells` stands for off the board.
     around = torch.full((cells + -cells % CELLS, len(taps)), cells)
-    around[:cells] = torch.tensor([[{tap: cell for cell, tap in it}.get(tap, cells) for tap in taps] for it in pairs])
-    tensors = {  # of torch, for the same reason as `aligned_zeros`
+    neighbours_by_tap = [{tap: cell for cell, tap in cell_pairs} for cell_pairs in pairs]
+    around[:cells] = torch.tensor([[neighbours.get(tap, cells) for tap in taps] for neighbours in neighbours_by_tap])
+
+    tensors = {  # torch aligns these to cache lines, as in `aligned_zeros`
         "matrices": parts[: None if used else 0].view(torch.int32),
         "weight_scales": scales,
         "input_scales": input_scales,
@@ -144,36 +157,40 @@ def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> Int8Trunk:
         "shift": torch.zeros(channels),
         "scale": torch.zeros(channels),
     }
-    return Int8Trunk(**{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()})
+    return Int8Trunk(**{name: jit.as_kernel_arg(tensor.contiguous().numpy()) for name, tensor in tensors.items()})
 
 
 def quantize_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-    """Weights [convolution, output, input, tap] as bytes, and the scales of their outputs and of their inputs.
+    """Quantise weights [convolution, output, input, tap]. Return the bytes, output scales and input scales.
 
     Training leaves some input channels with large values and small weights, and others the reverse; their scales even
     that out. Neighbouring cells often have similar values, so the taps are rounded such that their sum changes least.
     """
     input_scales = weights.square().mean((1, 3)).sqrt()
-    even = (weights / input_scales[:, None, :, None]).nan_to_num(0)  # a new block has only zeros
-    scales = even.abs().amax((2, 3)) / BYTE_MAX
-    exact = (even / scales[:, :, None, None]).nan_to_num(0).clamp(-BYTE_MAX, BYTE_MAX)
-    rest = exact - exact.floor()
-    is_raised = rest.argsort(dim=3, descending=True, stable=True).argsort(3) < rest.sum(3, keepdim=True).round()
+    balanced = (weights / input_scales[:, None, :, None]).nan_to_num(0)  # a new block has only zeros
+    scales = balanced.abs().amax((2, 3)) / BYTE_MAX
+    exact = (balanced / scales[:, :, None, None]).nan_to_num(0).clamp(-BYTE_MAX, BYTE_MAX)
+
+    # Largest remainder method: round up the taps with the largest fractions, as many as preserve the sum.
+    fractions = exact - exact.floor()
+    ranks = fractions.argsort(dim=3, descending=True, stable=True).argsort(3)
+    is_raised = ranks < fractions.sum(3, keepdim=True).round()
     return (exact.floor() + is_raised).to(torch.int8), scales, input_scales
 
 
 def list_neighbour_taps(board: Board) -> NeighbourTaps:
-    """What a convolution reads for each cell: the cells around it and itself."""
-    number = {tuple(cell): at for at, cell in enumerate(board.cells)}
+    """List the (cell, tap) pairs that a convolution reads for each cell: its neighbours and itself."""
     taps = [(tap, tap // 3 - 1, tap % 3 - 1) for tap in range(TAPS)]
     if board.shape.hexagonal:
         taps = [(tap, x, y) for tap, x, y in taps if x != y or x == 0]  # (-1, -1) and (1, 1) are not neighbours
-    around = ([(number.get((at_x + x, at_y + y)), tap) for tap, x, y in taps] for at_x, at_y in board.cells)
-    return [[(cell, tap) for cell, tap in cells if cell is not None] for cells in around]
+    return [
+        [(board.index[x + dx, y + dy], tap) for tap, dx, dy in taps if (x + dx, y + dy) in board.index]
+        for x, y in board.cells
+    ]
 
 
 def pack_neighbour_taps(pairs: NeighbourTaps, net: Net) -> tuple[Array, Array]:
-    """`seen` and `first` of a trunk."""
+    """Flatten neighbour taps into the arrays `seen` and `first` of `TrunkWeightArrays`."""
     size = padded_channels(net) * LANES
-    seen = [(cell * size, tap) for cells in pairs for cell, tap in cells]
-    return np.array(seen, np.int64), np.cumsum([0, *map(len, pairs)])
+    offsets_and_taps = [(cell * size, tap) for cells in pairs for cell, tap in cells]
+    return np.array(offsets_and_taps, np.int64), np.cumsum([0, *map(len, pairs)])

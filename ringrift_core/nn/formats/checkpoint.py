@@ -30,10 +30,12 @@ from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 CHECKPOINT_BYTES_MAX = 1 << 30
-MISSING_BYTES_MAX = 1 << 28  # a small file must not make its reader allocate the largest net
+# By how much a declared net may exceed its file. A small file must not make its reader allocate the largest net.
+MISSING_BYTES_MAX = 1 << 28
 UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net was trained
-ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # in torch's RuntimeError
-NAMES_MAX = 2  # of weights in a message
+ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # texts of torch's RuntimeError when memory runs out
+NAMES_MAX = 2  # most weight names that an error message lists
+QUOTED_CHARS_MAX = 80  # most characters of a name from the file that an error message quotes
 
 # what torch raises for a damaged file, or for one with values of unexpected types
 CORRUPTION_ERRORS = (
@@ -57,14 +59,14 @@ class Checkpoint:
 
     net: Net
     head: checkpoint_metadata.CheckpointMetadata
-    sha256: str  # of the file
+    sha256: str  # digest of the file
     is_standard: bool = True  # False: the file must be converted before other nodes get it
 
 
 def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> str:
     """Write a checkpoint, completely or not at all, and return its SHA-256.
 
-    StorageError when `load_checkpoint` would reject the file or it cannot be written.
+    Raises StorageError if `load_checkpoint` would reject the file, or if it cannot be written.
     """
     content = encode_checkpoint(path, net, head)
     make_folder(path.parent)
@@ -74,11 +76,11 @@ def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMe
 
 
 def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> bytes:
-    """The content that `save_checkpoint` writes; errors name `path`."""
+    """Serialise a checkpoint to bytes. `path` is used only in error messages."""
     content = io.BytesIO()
     description = checkpoint_metadata.CheckpointDescription(net.key, net.arch.name, head, net.arch.version)
     stored = checkpoint_metadata.description_to_dict(description)
-    checkpoint_metadata.parse_description(path, stored)
+    checkpoint_metadata.parse_description(path, stored)  # only to validate it
     _check_weights_finite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
     torch.save({**stored, "state_dict": weights}, content)
@@ -86,9 +88,9 @@ def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.Checkpoint
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
-    """Read a checkpoint; StorageError says why it is rejected, including when it is not for `key`, if that is given.
+    """Read a checkpoint, which must be for the game `key` if that is given.
 
-    MemoryError says nothing about the file.
+    Raises a StorageError that says why a file is rejected. A MemoryError does not mean that the file is damaged.
     """
     try:
         return parse_checkpoint(path, read_bounded(path, CHECKPOINT_BYTES_MAX), key)
@@ -98,19 +100,23 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
-    """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
+    """Parse the bytes of a checkpoint. Raises the errors of `load_checkpoint`, with `path` in their messages."""
     if detection.is_original_checkpoint(content):
         raise StorageError(detection.format_rejection_message(path, detection.CHECKPOINT))
     with _reraise_as_memory_error(path):
         header = file_types.parse_safetensors_header(content)
         formats = checkpoint_metadata.FORMATS.values()
         stored = _parse_safetensors(path, content, *header) if header else parse_torch_file(path, content, *formats)
+
+        # Validate everything possible before allocating the net.
         description = checkpoint_metadata.parse_description(path, stored, key)
         if header is None:
             _check_zip_comment(path, stored, content)
         _check_weight_types(path, stored)
-        if WEIGHT_BYTES * count_parameters(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
+        weight_bytes = WEIGHT_BYTES * count_parameters(str(description.key), description.arch)
+        if weight_bytes > len(content) + MISSING_BYTES_MAX:
             raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
+
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
             net = Net(description.key, description.arch, description.net_version)
         _load_weights(path, net, stored["state_dict"])
@@ -120,7 +126,7 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
 
 
 def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any]:
-    """Read a file of tensors and plain values; StorageError if it is damaged or has none of these formats."""
+    """Parse a file of tensors and plain values. Raises StorageError if it is damaged or has none of these formats."""
     name = " or ".join(formats)
     _check_zip_archive(path, content, name)
     try:
@@ -150,22 +156,24 @@ def _reraise_as_memory_error(path: Path) -> Iterator[None]:
 
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
-    kind = file_types.describe_wrong_file_type(content)
+    """Raise StorageError unless the content is an intact, uncompressed PyTorch archive. `name` is the format."""
+    wrong_type = file_types.describe_wrong_file_type(content)
     damage = None
-    if kind is None:
+    if wrong_type is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
-                kind = file_types.describe_wrong_zip_type(container.namelist())
+                wrong_type = file_types.describe_wrong_zip_type(container.namelist())
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
         except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
             damage = str(error) or type(error).__name__
             if content.startswith(file_types.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None:
                 damage = "it is truncated; copy or download it again"
-    if kind in file_types.DAMAGE_SIGNATURES.values():
-        damage = f"it is {kind}"
-    elif kind is not None:
-        raise StorageError(f"{path}: not a file in the format {name}: it is {kind}")
+
+    if wrong_type in file_types.DAMAGE_SIGNATURES.values():
+        damage = f"it is {wrong_type}"
+    elif wrong_type is not None:
+        raise StorageError(f"{path}: not a file in the format {name}: it is {wrong_type}")
     if damage is not None:
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
 
@@ -173,9 +181,10 @@ def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
 def _describe_wrong_content(stored: object) -> str:
     if not isinstance(stored, dict):
         return f"it contains a value of type {type(stored).__name__}"
-    if isinstance(mark := stored.get("format"), str):
+    mark = stored.get("format")
+    if isinstance(mark, str):
         hint = ", the state of a training run; use the run's candidate.pth" if "train-state" in mark else ""
-        return f"its format is {mark[:80]!r}{hint}"
+        return f"its format is {mark[:QUOTED_CHARS_MAX]!r}{hint}"
     for weights in (stored, *stored.values()):
         if isinstance(weights, dict) and weights and all(map(torch.is_tensor, weights.values())):
             return (
@@ -186,17 +195,21 @@ def _describe_wrong_content(stored: object) -> str:
 
 
 def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
-    """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
+    """Read a checkpoint's fields from a safetensors file, without the library, which nodes do not install."""
     metadata: Any = header.pop("__metadata__", None)
     mark = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
-    if not (version := checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, mark)):
+    version = checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, mark)
+    if not version:
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
+
     data = np.frombuffer(content, np.uint8, offset=offset).copy()
     weights = {}
     try:
         for name, entry in header.items():
             if entry["dtype"] != "F32":
-                raise StorageError(f"{path}: its weights are invalid: {name[:80]!r} is not a float32 tensor")
+                raise StorageError(
+                    f"{path}: its weights are invalid: {name[:QUOTED_CHARS_MAX]!r} is not a float32 tensor"
+                )
             begin, end = entry["data_offsets"]
             weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
         head = checkpoint_metadata.CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
@@ -206,7 +219,7 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
 
 
 def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
-    """Once a node has read the whole file, others trust its comment."""
+    """Raise StorageError if the ZIP comment contradicts the fields. Other nodes later trust the comment alone."""
     if checkpoint_metadata.read_zip_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
     comment = checkpoint_metadata.parse_zip_comment(content)
@@ -228,7 +241,7 @@ def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
 
 
 def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
-    """Copy weights into a net; StorageError names those that do not fit."""
+    """Copy weights into a net. Raises a StorageError that names those that do not fit."""
     prefixes = file_types.WRAPPER_PREFIXES
     weights = {".".join(part for part in name.split(".") if part not in prefixes): saved[name] for name in saved}
     expected = net.state_dict()
@@ -239,11 +252,12 @@ def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
             if name in weights and weights[name].shape != tensor.shape
         ],
         "missing": [name for name in expected if name not in weights],
-        "unexpected": [repr(name[:80]) for name in weights if name not in expected],
+        "unexpected": [repr(name[:QUOTED_CHARS_MAX]) for name in weights if name not in expected],
     }
     if len(weights) < len(saved):
         raise StorageError(f"{path}: its weights are invalid: some are stored both with and without a prefix")
-    if summary := "; ".join(f"{fault}: {_abbreviate_names(names)}" for fault, names in faults.items() if names):
+    summary = "; ".join(f"{fault}: {_abbreviate_names(names)}" for fault, names in faults.items() if names)
+    if summary:
         raise StorageError(f"{path}: its weights are invalid for a {net.key} net of size {net.arch.name}: {summary}")
     net.load_state_dict(weights)
 

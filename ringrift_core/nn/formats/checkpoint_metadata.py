@@ -16,14 +16,14 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
-# By net version; spelled out, so that they are known without computing the planes. tests/unit/nn/test_planes.py
-# recomputes them and prints the expected values.
+# The digest of the input features, by net version. Tests compare these with `input_features.encoder_digest`, which
+# has to compute the planes.
 ENCODER_DIGESTS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}
 FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODER_DIGESTS}  # by net version
 DEPTH_MAX = 8  # levels of nested mappings and lists
 ZIP_END = b"PK\x05\x06"  # begins the last record of a zip file, which ends with the comment's length and the comment
-ZIP_END_BYTES = 22  # of that record without the comment
-COMMENT_MAX = 0xFFFF  # bytes
+ZIP_END_BYTES = 22  # size of that record without the comment
+COMMENT_MAX = 0xFFFF  # most bytes of a ZIP comment
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ def description_to_dict(description: CheckpointDescription) -> dict[str, Any]:
 
 
 def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> CheckpointDescription:
-    """Check the fields of a checkpoint; StorageError when they are not a net for these rules, or not for `key`."""
+    """Parse a checkpoint's fields. Raises StorageError unless they describe a net for our rules, and for `key`."""
     for name in FIELDS:
         if name not in fields:
             raise StorageError(f"{path}: {name!r} is missing")
@@ -95,7 +95,7 @@ def find_format_version(formats: Mapping[int, str], mark: object) -> int | None:
 
 
 def add_zip_comment(content: bytes, fields: Mapping[str, Any]) -> bytes:
-    """Add the fields to a container that has no comment yet; a container stays as it is when they are too long."""
+    """Store the fields as the comment of a ZIP archive, unless it has a comment or they are too long."""
     comment = json.dumps({name: fields[name] for name in FIELDS}).encode()
     if len(comment) > COMMENT_MAX or not content.endswith(b"\0\0") or content[-ZIP_END_BYTES:][:4] != ZIP_END:
         return content
@@ -103,16 +103,19 @@ def add_zip_comment(content: bytes, fields: Mapping[str, Any]) -> bytes:
 
 
 def read_zip_comment(content: bytes) -> bytes | None:
-    """Return the comment of a container, which may be empty; None when its end is missing."""
+    """Return the comment of a ZIP archive, which may be empty, or None if the archive's end is missing."""
     tail = content[-ZIP_END_BYTES - COMMENT_MAX :]
-    at = tail.rfind(ZIP_END)
-    comment = tail[at + ZIP_END_BYTES :]
-    is_whole = at >= 0 and tail[at + ZIP_END_BYTES - 2 : at + ZIP_END_BYTES] == struct.pack("<H", len(comment))
-    return comment if is_whole else None
+    record_start = tail.rfind(ZIP_END)
+    if record_start < 0:
+        return None
+    comment_start = record_start + ZIP_END_BYTES
+    comment = tail[comment_start:]
+    stored_length = tail[comment_start - 2 : comment_start]
+    return comment if stored_length == struct.pack("<H", len(comment)) else None
 
 
 def parse_zip_comment(content: bytes) -> dict[str, Any] | None:
-    """Return the fields in the comment of a container, not checked yet; None when it has none or another comment."""
+    """Return the unchecked fields in a ZIP archive's comment, or None if the comment is not a JSON object."""
     try:
         fields = json.loads(read_zip_comment(content) or b"")
     except (ValueError, RecursionError):
@@ -127,8 +130,8 @@ def _is_json_value(value: object, depth: int) -> bool:
     if isinstance(value, list | tuple):
         return depth > 0 and all(_is_json_value(item, depth - 1) for item in value)
     if isinstance(value, dict):
-        texts = all(type(name) is str for name in value)
-        return texts and depth > 0 and all(_is_json_value(item, depth - 1) for item in value.values())
+        has_string_keys = all(type(name) is str for name in value)
+        return has_string_keys and depth > 0 and all(_is_json_value(item, depth - 1) for item in value.values())
     return value is None or isinstance(value, str | int)
 
 

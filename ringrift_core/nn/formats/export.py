@@ -14,7 +14,7 @@ from ringrift_core.storage import make_folder, write_atomic
 
 
 def export_net(checkpoint: Checkpoint, path: Path) -> None:
-    """Write the net in the format that the suffix of `path` names; StorageError if that is not possible."""
+    """Write the net in the format that the suffix of `path` names. Raises StorageError if that is not possible."""
     writer = {".onnx": _serialize_onnx, ".safetensors": _serialize_safetensors}.get(path.suffix.lower())
     if writer is None:
         raise StorageError(f"{path}: unknown format; use a name that ends in .onnx or .safetensors")

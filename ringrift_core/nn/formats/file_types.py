@@ -19,7 +19,7 @@ EXPORT_FORMATS = {version: f"ringrift.export/{version}" for version in FORMATS} 
 ZIP_MAGIC = b"PK\x03\x04"
 LENGTH_BYTES = 8  # a safetensors file starts with the length of its JSON header
 START_BYTES = 4 << 20  # both formats list the names of the weights at their start
-WRAPPER_PREFIXES = ("module", "_orig_mod")  # that DataParallel and torch.compile insert into the names of weights
+WRAPPER_PREFIXES = ("module", "_orig_mod")  # DataParallel and torch.compile insert these into the names of weights
 WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPER_PREFIXES).encode())
 # The key `arch` and its value, in JSON or in a pickle, which has a few opcodes between them
 SIZE_FIELD = re.compile(rb"(?s)arch.{1,10}?[\0\"]([0-9]+x[0-9]+|%s)" % "|".join(ARCHS).encode())
@@ -46,7 +46,7 @@ DAMAGE_SIGNATURES = {  # these may also be what is left of a net
 
 
 def describe_wrong_file_type(content: bytes) -> str | None:
-    """What a file is instead of a PyTorch container, to follow "it is"; None if it may be one, or is unknown."""
+    """Name the type of a file that is not a ZIP archive, as in "a NumPy array". Return None for ZIP or unknown."""
     start = content[:1024].removeprefix(b"\xef\xbb\xbf")
     if start.startswith(ZIP_MAGIC):
         return None
@@ -55,7 +55,7 @@ def describe_wrong_file_type(content: bytes) -> str | None:
 
 
 def describe_wrong_zip_type(names: list[str]) -> str | None:
-    """As `describe_wrong_file_type`, for a ZIP archive with these members."""
+    """Name the type of a ZIP archive with these members. Return None if it may be a checkpoint."""
     if any(name.endswith("/constants.pkl") for name in names):
         return "a TorchScript model; use the checkpoint that it was made from"
     if any(name.endswith("data.pkl") for name in names):
@@ -66,7 +66,7 @@ def describe_wrong_zip_type(names: list[str]) -> str | None:
 
 
 def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | None:
-    """The header of a safetensors file and the offset of its data; None for any other file."""
+    """Return the header of a safetensors file and the offset of its data, or None for any other file."""
     end = LENGTH_BYTES + int.from_bytes(content[:LENGTH_BYTES], "little")
     try:
         header = json.loads(content[LENGTH_BYTES:end]) if end <= START_BYTES else None
@@ -76,7 +76,7 @@ def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | Non
 
 
 def needs_conversion(path: Path) -> bool:
-    """Whether a file looks like a net in a format that nodes do not exchange; StorageError if it cannot be read."""
+    """Whether a file looks like a net in a format that nodes do not exchange. Raises StorageError if unreadable."""
     start, tail = _read_start_and_tail(path)
     if start.startswith(ZIP_MAGIC):
         return parse_zip_comment(tail) is None and WRAPPED_NAME.search(start) is not None
@@ -84,18 +84,21 @@ def needs_conversion(path: Path) -> bool:
 
 
 def read_net_version(path: Path) -> int:
-    """The net version that a file declares, else 1; StorageError if it cannot be read."""
+    """Return the net version that a file declares, by default 1. Raises StorageError if it cannot be read."""
     start, tail = _read_start_and_tail(path)
-    if version := find_format_version(FORMATS, (parse_zip_comment(tail) or {}).get("format")):
+    fields = parse_zip_comment(tail) or {}
+    if version := find_format_version(FORMATS, fields.get("format")):
         return version
     marks = (*FORMATS.items(), *EXPORT_FORMATS.items())
     return max((version for version, mark in marks if mark.encode() in start), default=1)
 
 
 def read_net_size(path: Path) -> str | None:
-    """The size that a file declares, such as nano or 2x16; StorageError if it cannot be read."""
+    """Return the size that a file declares, such as nano or 2x16, if any. Raises StorageError if it cannot be read."""
     start, tail = _read_start_and_tail(path)
-    if isinstance(size := (parse_zip_comment(tail) or {}).get("arch"), str):
+    fields = parse_zip_comment(tail) or {}
+    size = fields.get("arch")
+    if isinstance(size, str):
         return size
     match = SIZE_FIELD.search(start)
     return None if match is None else match[1].decode()

@@ -33,13 +33,13 @@ class OnnxGraphBuilder:
 
     def add_node(self, kind: str, *inputs: str | Tensor | list[int], to_name: str = "", **attributes: Any) -> str:  # noqa: ANN401
         """Add a node; tensors and lists among its inputs become constants. Returns the name of its output."""
-        names = [it if isinstance(it, str) else self._add_constant(it) for it in inputs]
+        names = [value if isinstance(value, str) else self._add_constant(value) for value in inputs]
         output = to_name or f"{kind.lower()}_{len(self.nodes)}"
         self.nodes.append(helper.make_node(kind, names, [output], **attributes))
         return output
 
     def linear(self, x: str, layer: nn.Linear, rows: slice = slice(None)) -> str:
-        """Some outputs of a linear layer, applied to the last axis."""
+        """Add a linear layer over the last axis, limited to the outputs in `rows`."""
         return self.add_node("Add", self.add_node("MatMul", x, layer.weight[rows].t()), layer.bias[rows])
 
     def _add_constant(self, value: Tensor | list[int]) -> str:
@@ -50,10 +50,12 @@ class OnnxGraphBuilder:
 
 @torch.no_grad()
 def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
-    """The net as a model with the inputs `cells` and `globals`, and the outputs `logits` and `chances`."""
+    """Build the ONNX model of a net, with the inputs `cells` and `globals`, and the outputs `logits` and `chances`."""
     graph = OnnxGraphBuilder()
     grid = net.grid
     board = Board.of(net.key.board_type)
+
+    # The trunk.
     vector = _add_global_features(graph, net.stem)
     x = _add_cells_to_grid(graph, _add_stem(graph, net.stem, vector), grid)
     for block in net.blocks:
@@ -63,9 +65,12 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     pooled = _add_pooling(graph, x, grid)
     flat = graph.add_node("Transpose", graph.add_node("Reshape", x, [0, 0, -1]), perm=[0, 2, 1])
     cells = graph.add_node("Gather", flat, grid.place, axis=1)
+
+    # The heads.
     _add_policy_head(graph, cells, pooled, net.policy, board)
     hidden = _add_value_features(graph, pooled, vector, net)
     graph.add_node("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
+
     inputs = [
         helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(net.stem.last), board.cell_count]),
         helper.make_tensor_value_info("globals", TensorProto.INT32, [BATCH, len(GLOBAL_FIELDS)]),
@@ -85,7 +90,7 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
 
 
 def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
-    """As `Stem.encode_globals`."""
+    """Add the nodes that compute `Stem.encode_globals`."""
     pairs = graph.add_node("Equal", graph.add_node("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
     counts = graph.add_node("Cast", graph.add_node("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
     scaled = graph.add_node("Mul", counts, stem.count_scale)
@@ -93,7 +98,7 @@ def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
 
 
 def _add_stem(graph: OnnxGraphBuilder, stem: Stem, vector: str) -> str:
-    """As `Stem.forward`: [k, cells, channels]."""
+    """Add the nodes that compute `Stem.forward`, [k, cells, channels]."""
     rows = graph.add_node("Add", graph.add_node("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
     embedded = graph.add_node("Gather", stem.planes @ stem.cells.weight.t(), rows)
     summed = graph.add_node("ReduceSum", embedded, [1], keepdims=0)
@@ -101,14 +106,14 @@ def _add_stem(graph: OnnxGraphBuilder, stem: Stem, vector: str) -> str:
 
 
 def _add_cells_to_grid(graph: OnnxGraphBuilder, cells: str, grid: BoardGrid) -> str:
-    """As `BoardGrid.to_grid`."""
+    """Add the nodes that compute `BoardGrid.to_grid`."""
     if grid.hexagonal:
         cells = graph.add_node("Gather", graph.add_node("Pad", cells, [0, 0, 0, 0, 1, 0]), grid.cell_at, axis=1)
     return graph.add_node("Reshape", graph.add_node("Transpose", cells, perm=[0, 2, 1]), [0, 0, grid.side, grid.side])
 
 
 def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, grid: BoardGrid) -> str:
-    """As `ResidualBlock.forward`."""
+    """Add the nodes that compute `ResidualBlock.forward`."""
 
     def convolve(value: str, conv: nn.Conv2d) -> str:
         assert conv.bias is not None
@@ -127,13 +132,13 @@ def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, g
 
 
 def _add_pooling(graph: OnnxGraphBuilder, x: str, grid: BoardGrid) -> str:
-    """As `BoardGrid.pool`."""
+    """Add the nodes that compute `BoardGrid.pool`."""
     mean = graph.add_node("Mul", graph.add_node("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
     return graph.add_node("Flatten", graph.add_node("Concat", mean, graph.add_node("GlobalMaxPool", x), axis=1))
 
 
 def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: Net) -> str:
-    """As `Net.summary`."""
+    """Add the nodes that compute `Net.summary`."""
     hidden = graph.linear(graph.add_node("Concat", pooled, vector, axis=1), net.hidden)
     if net.arch.version == 1:
         return graph.add_node("Relu", hidden)
@@ -142,15 +147,18 @@ def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: 
 
 
 def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
-    """`logits` for all ids; those of lines and regions are the part of a single cell."""
+    """Add the output `logits`, for all ids. For a line or region, the caller must average it over the cells."""
     first = board.actions.first
     landing_row = head.planes + RAY_WIDTH
     planes = graph.add_node("Flatten", graph.linear(cells, head.out, slice(head.planes)))
+
+    # Multiply the vectors of all pairs of cells, and pick the pairs that are rays.
     source = graph.linear(cells, head.out, slice(head.planes, landing_row))
     landing = graph.add_node("Transpose", graph.linear(cells, head.out, slice(landing_row, None)), perm=[0, 2, 1])
     scaled = graph.add_node("Mul", source, torch.tensor(RAY_WIDTH**-0.5))
     pairs = graph.add_node("Flatten", graph.add_node("MatMul", scaled, landing))
     rays = graph.add_node("Gather", pairs, head.ray_from * head.cells + head.ray_to, axis=1)
+
     graph.add_node(
         "Concat",
         graph.add_node("Gather", planes, head.place_of[: first[ActionKind.RAY]], axis=1),

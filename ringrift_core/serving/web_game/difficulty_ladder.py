@@ -16,7 +16,7 @@ class TierNet:
 
     @property
     def model_id(self) -> str:
-        """Its name in responses."""
+        """The name of the net in responses."""
         return self.name if self.champion_sha256 is None else f"{self.name}-{self.champion_sha256[:12]}"
 
 
@@ -24,22 +24,22 @@ class TierNet:
 class DifficultyTier:
     """How one difficulty plays."""
 
-    temperature: float | None  # of the noise on the policy, which also varies the games of searches; None: random moves
+    temperature: float | None  # scale of the noise on the policy, also before a search; None plays random moves
     sims: int
-    think_time_ms: int  # the game's figure for this difficulty; a busy server stops the search then
+    think_time_ms: int  # the web game's time for this difficulty; a busy server stops the search then
     considered: int = 1  # decisions at the root; with too many, a short search sees only one ply ahead
     finds_wins: bool = False  # tries all ways to finish the turn, on small boards with two players
     uses_champion: bool = False  # otherwise `expert-v1`, so that the strength does not change with a promotion
 
     @property
     def ai_type(self) -> str:
-        """The game's name for this kind of player."""
+        """The web game's name for this kind of player."""
         if self.temperature is None:
             return "random"
         return "gumbel_mcts" if self.sims else "policy_only"
 
     def choose_net(self, champion: ServedPlayer | None) -> TierNet:
-        """The net of this tier in a game with this champion."""
+        """Choose the net that this tier plays with, given the game's champion, if any."""
         if champion is None or not self.uses_champion:
             return TierNet(EXPERT_V1)
         if champion.weaker_than_bundled:
@@ -48,15 +48,18 @@ class DifficultyTier:
 
 
 LADDER = {
-    1: DifficultyTier(None, 0, 150),
-    2: DifficultyTier(4.0, 0, 200),
-    3: DifficultyTier(1.55, 0, 1800),
-    4: DifficultyTier(1.3, 0, 2800),
-    5: DifficultyTier(0.68, 0, 4000),
-    6: DifficultyTier(0.5, 0, 5500),
-    7: DifficultyTier(0.3, 6, 7500, considered=2),
-    8: DifficultyTier(0.3, 10, 9600, considered=3),
-    9: DifficultyTier(0.3, 64, 12_600, considered=8, finds_wins=True),
-    10: DifficultyTier(0.3, 96, 16_000, considered=8, finds_wins=True, uses_champion=True),
+    1: DifficultyTier(temperature=None, sims=0, think_time_ms=150),
+    2: DifficultyTier(temperature=4.0, sims=0, think_time_ms=200),
+    3: DifficultyTier(temperature=1.55, sims=0, think_time_ms=1800),
+    4: DifficultyTier(temperature=1.3, sims=0, think_time_ms=2800),
+    5: DifficultyTier(temperature=0.68, sims=0, think_time_ms=4000),
+    6: DifficultyTier(temperature=0.5, sims=0, think_time_ms=5500),
+    7: DifficultyTier(temperature=0.3, sims=6, think_time_ms=7500, considered=2),
+    8: DifficultyTier(temperature=0.3, sims=10, think_time_ms=9600, considered=3),
+    9: DifficultyTier(temperature=0.3, sims=64, think_time_ms=12_600, considered=8, finds_wins=True),
+    10: DifficultyTier(
+        temperature=0.3, sims=96, think_time_ms=16_000, considered=8, finds_wins=True, uses_champion=True
+    ),
 }
-EVALUATION_TIER = DifficultyTier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move
+# The web game may request an evaluation after every move.
+EVALUATION_TIER = DifficultyTier(temperature=0.0, sims=16, think_time_ms=1000, uses_champion=True)

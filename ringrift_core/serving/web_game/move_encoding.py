@@ -1,4 +1,4 @@
-"""Writes our plies as the game's moves. The sandbox compares lists in order, so cells are in the game's order."""
+"""Encodes our plies as the web game's moves. Its sandbox compares lists in order, so cells are in its order."""
 
 from collections.abc import Iterable
 
@@ -10,10 +10,10 @@ from ringrift_core.game.geometry import HEX_DIRS
 from ringrift_core.game.notation import Ids, Position, format_ply
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import single_game
-from ringrift_core.game.state_vector import rings_at
+from ringrift_core.game.state_vector import count_cap_rings, rings_at
 from ringrift_core.serving.web_game.request_schemas import Elimination, MarkerLine, Move, Point, Region, WebCallerKind
 
-NO_CELL = Point(0, 0)  # without z on hex boards too
+NO_CELL = Point(0, 0)  # the target of a move without a cell; it has no z even on hex boards
 SQUARE_FLOOD_ORDER = ((0, 1), (1, 0), (0, -1), (-1, 0))
 CELL_FREE_TYPES = {
     "SP": "skip_placement",
@@ -30,7 +30,7 @@ ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": 
 
 
 def encode_move(position: Position, ids: Ids, caller: WebCallerKind = WebCallerKind.SERVER) -> Move:
-    """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
+    """Encode a legal ply. A recovery slide may have only its first decision; the web game then picks the payment."""
     board = position.board
     seat = position.fields[at.PLAYER]
     action = position.board.decode(ids[0])
@@ -55,12 +55,12 @@ def encode_move(position: Position, ids: Ids, caller: WebCallerKind = WebCallerK
 
 
 def encode_cell(board: Board, cell: int) -> Point:
-    """A cell as the game writes it."""
+    """Convert a cell to the web game's coordinates."""
     return _build_point(board, *board.cells[cell])
 
 
 def encode_cell_key(board: Board, cell: int) -> str:
-    """The key of a cell in the game's maps."""
+    """Return the key of a cell in the web game's maps."""
     x, y = board.cells[cell]
     return f"{x},{y},{-x - y}" if board.shape.hexagonal else f"{x},{y}"
 
@@ -109,11 +109,15 @@ def _encode_line(position: Position, decision: int) -> Move:
     board = position.board
     seat = position.fields[at.PLAYER]
     action = position.board.decode(decision)
+
+    # Walk back to the start of the run, since the move names the whole line.
     x, y = board.cells[action.cell]
     dx, dy = board.axes[action.number]
     while position.fields[at.CODE + board.index.get((x - dx, y - dy), board.cell_count)] == seat:
-        x = x - dx
-        y = y - dy
+        x -= dx
+        y -= dy
+
+    # The web game lists one of the hex axes in the opposite direction.
     sign = -1 if board.shape.hexagonal and dx == 0 else 1
     points = _encode_cells(board, position.line_cells(board.index[x, y], action.number, whole=True)[::sign])
     lines = (MarkerLine(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
@@ -133,7 +137,7 @@ def _encode_elimination(position: Position, decision: int) -> Move:
         position.fields[at.PLAYER],
         point,
         elimination_context=context,
-        elimination_from_stack=Elimination(point, len(rings) - len(rings.rstrip(rings[-1])), len(rings)),
+        elimination_from_stack=Elimination(point, cap_height=count_cap_rings(rings), total_height=len(rings)),
     )
 
 
@@ -146,9 +150,11 @@ def _encode_region(position: Position, decision: int) -> Move:
     for cell in cells:  # breadth first: the list is also the queue
         x, y = board.cells[cell]
         for dx, dy in HEX_DIRS if board.shape.hexagonal else SQUARE_FLOOD_ORDER:
-            if (neighbour := board.index.get((x + dx, y + dy), at.NONE)) in unvisited:
+            neighbour = board.index.get((x + dx, y + dy), at.NONE)
+            if neighbour in unvisited:
                 unvisited.remove(neighbour)
                 cells.append(neighbour)
+
     border = board.decode(decision).number
     if border == at.REGION_COLOURS - 1:  # no markers: the one seat that has stacks inside
         owner = max(position.fields[at.CODE + cell] for cell in cells) - at.STACK

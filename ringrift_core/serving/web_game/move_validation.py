@@ -11,22 +11,23 @@ TYPE_ALIASES = {"choose_line_option": "process_line", "forced_elimination": "eli
 
 
 def find_violation(state: GameState, move: Move) -> str | None:
-    """Why a move is illegal, or None if it is legal; RulesError if our engine cannot hold the position."""
+    """Return why a move is illegal, or None. Raises RulesError if our engine cannot represent the position."""
     if state.is_over:
         return "the game is over"
     if move.player != state.current_player:
         return f"seat {state.current_player} is to move, not seat {move.player}"
     position = build_position(state)
-    required = _move_comparison_key(move)
+    move_key = _move_comparison_key(move)
     details = _stated_move_details(move)
     for ids in iter_legal_plies(position):
-        legal = encode_move(position, ids)
-        if _move_comparison_key(legal) == required and details.items() <= _stated_move_details(legal).items():
+        legal_move = encode_move(position, ids)
+        if _move_comparison_key(legal_move) == move_key and details.items() <= _stated_move_details(legal_move).items():
             return None
     return f"this {move.type} is not legal in {state.current_phase}"
 
 
 def _move_comparison_key(move: Move) -> tuple[object, ...]:
+    """Return the parts of a move that must equal those of a legal move."""
     name = TYPE_ALIASES.get(move.type, move.type)
     if name in {*CELL_FREE_TYPES.values(), "process_line", "choose_territory_option"}:
         return (name,)
@@ -36,7 +37,7 @@ def _move_comparison_key(move: Move) -> tuple[object, ...]:
 
 
 def _stated_move_details(move: Move) -> dict[str, object]:
-    """The details that a move states; the game fills in the others."""
+    """Return the optional details that a move states. The web game fills in the others."""
     line = _cell_set(move.formed_lines[0].positions if move.formed_lines else ())
     option = move.recovery_option or move.option
     fields = {

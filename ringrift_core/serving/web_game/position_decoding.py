@@ -20,7 +20,10 @@ PASSIVE_PREFIXES = ("no_", "skip_", "swap_")
 
 
 def build_position(state: GameState) -> Position:
-    """The position of an active game, with at least one legal decision; RulesError if our engine cannot hold it."""
+    """Convert the state of an active web game to a position with at least one legal decision.
+
+    Raises RulesError if our engine cannot represent it.
+    """
     board = Board.of(state.board_type)
     players = len(state.players)
     options = state.rules_options or RulesOptions()
@@ -30,10 +33,14 @@ def build_position(state: GameState) -> Position:
         raise InvalidArgumentError(f"unknown phase {state.current_phase!r}")
     if options.rings_per_player not in {None, board.shape.rings_per_player}:
         raise InvalidArgumentError(f"ringsPerPlayer must be {board.shape.rings_per_player} on {board.board_type}")
+
+    # The swap is open as long as only seat 1 has moved.
     movers = {move.player for move in state.move_history} or {state.current_player}
     swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
-    position = Position(board, state_vector.initial_state(board, state_vector.GameVariant(players, line_length, swap)))
+    variant = state_vector.GameVariant(players, line_length, swap)
+    position = Position(board, state_vector.initial_state(board, variant))
+
     _write_board(position, state)
     _restore_mid_turn_state(position, state)
     reset_last_standing_rounds(position.state)
@@ -65,11 +72,13 @@ def reset_last_standing_rounds(state: state_vector.StateVector) -> None:
 
 
 def _write_board(position: Position, state: GameState) -> None:
-    """The counters of scenarios need not add up, so `load_json_state` gets consistent ones that are then replaced."""
+    """Write the pieces, counters, mover and phase of a web game into a position."""
     players = sorted(state.players, key=lambda player: player.player_number)
     seats = list(range(1, len(players) + 1))
     if [player.player_number for player in players] != seats:
         raise InvalidArgumentError(f"the players must have the numbers 1 to {len(players)}")
+
+    # The counters of scenarios need not add up. `load_json_state` gets consistent ones, which are then replaced.
     stacks = {_drop_z_coordinate(key): stack.rings[::-1] for key, stack in state.board.stacks.items() if stack.rings}
     on_board = Counter(owner for rings in stacks.values() for owner in rings)
     off_board = [max(0, position.board.shape.rings_per_player - on_board[seat]) for seat in seats]
@@ -92,29 +101,32 @@ def _write_board(position: Position, state: GameState) -> None:
 
 
 def _restore_mid_turn_state(position: Position, state: GameState) -> None:
+    """Infer from this turn's moves which stack must act, and which payment is due."""
     vector = position.state
     phase = position.fields[at.PHASE]
     turn = current_turn_moves(state)
     types = {move.type for move in turn}
-    last = turn[-1] if turn else PastMove("", state.current_player)
+    last_move = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
         vector[at.ACTED] = any(not name.startswith(PASSIVE_PREFIXES) for name in types)
     vector[at.RECOVERY_TURN] = "recovery_slide" in types
-    bound_key = state.must_move_from_stack_key
+
+    forced_key = state.must_move_from_stack_key
     if phase == at.MOVEMENT:
-        vector[at.MUST_MOVE] = _find_own_stack(position, last.to if last.type == "place_ring" else None, bound_key)
+        placed_at = last_move.to if last_move.type == "place_ring" else None
+        vector[at.MUST_MOVE] = _find_own_stack(position, placed_at, forced_key)
     elif phase in {at.CAPTURE, at.CHAIN}:
-        vector[at.ACTIVE] = _find_own_stack(position, last.to, state.chain_capture_position, bound_key)
+        vector[at.ACTIVE] = _find_own_stack(position, last_move.to, state.chain_capture_position, forced_key)
         if vector[at.ACTIVE] == at.NONE:
             raise InvalidArgumentError(f"the state does not say which stack captures in {state.current_phase}")
         if "place_ring" in types:
             vector[at.MUST_MOVE] = vector[at.ACTIVE]
-    elif phase == at.LINES and last.type in {"process_line", "choose_line_option"}:
+    elif phase == at.LINES and last_move.type in {"process_line", "choose_line_option"}:
         # the game offers another line before the payment
         has_line = position.legal_decisions()[0] < position.board.flat[at.SPECIAL_ID]
         vector[at.LINE_DUE] = not has_line and vector[at.STACKS + state.current_player] > 0
     elif phase == at.TERRITORY_PHASE:
-        vector[at.REGION_DUE] = last.type == "choose_territory_option"
+        vector[at.REGION_DUE] = last_move.type == "choose_territory_option"
 
 
 def _defer_territory_win(position: Position) -> None:
@@ -132,7 +144,7 @@ def _defer_territory_win(position: Position) -> None:
 
 
 def _find_own_stack(position: Position, *places: Point | str | None) -> int:
-    """The first of these points or keys that has a stack of the mover; NONE if there is none."""
+    """Return the cell of the first of these points or keys that has a stack of the mover, or NONE."""
     for place in places:
         if not place:
             continue

@@ -150,7 +150,7 @@ class GameState(WebStructBase, frozen=True):
 
     @property
     def key(self) -> ConfigKey:
-        """The board and the number of players; RulesError for an unknown board."""
+        """The board and the number of players. Raises RulesError for an unknown board."""
         return ConfigKey(self.board_type, len(self.players))
 
     @property
@@ -181,11 +181,9 @@ class WebMoveRequest(SeatScoreRequest, frozen=True):
     @property
     def caller(self) -> WebCallerKind:
         """The part of the game that has sent the request."""
-        return (
-            WebCallerKind.SANDBOX
-            if self.ai_type is None and self.game_state.lps_tracking is None
-            else WebCallerKind.SERVER
-        )
+        if self.ai_type is None and self.game_state.lps_tracking is None:
+            return WebCallerKind.SANDBOX
+        return WebCallerKind.SERVER
 
 
 class MoveValidationRequest(WebPositionRequest, frozen=True):

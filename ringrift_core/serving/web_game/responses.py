@@ -13,7 +13,7 @@ from ringrift_core.serving.web_game import request_schemas
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, TierNet
 from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
-DIGITS = 4
+DIGITS = 4  # decimal places of evaluations
 # These requests have no position, so each choice has a heuristic: the option with the highest score is selected.
 CHOICE_SCORES: Mapping[str, Callable[[Any], float]] = {
     "line_reward_option": lambda option: option == "option_2_min_collapse_no_elimination",
@@ -35,7 +35,7 @@ Response = dict[str, object]
 def build_move_response(
     request: request_schemas.WebMoveRequest, result: WebTaskResult, net: TierNet | None, elapsed_s: float
 ) -> Response:
-    """The response of `/ai/move`; the move is null if the result is empty."""
+    """Build the response of `/ai/move`. The move is null if the result is empty."""
     tier = LADDER[request.difficulty]
     uses_net = result.move is not None and tier.temperature is not None
     return {
@@ -53,7 +53,7 @@ def build_move_response(
 def build_evaluation_response(
     state: request_schemas.GameState, result: WebTaskResult, net: TierNet, now: str
 ) -> Response:
-    """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
+    """Build the response of `/ai/evaluate_position`. `now` is in ISO 8601."""
     return {
         "engine_profile": net.model_id,
         "board_type": state.board_type,
@@ -68,18 +68,18 @@ def build_evaluation_response(
 
 
 def build_score_response(request: request_schemas.SeatScoreRequest, result: WebTaskResult, net: TierNet) -> Response:
-    """The response of `/ai/evaluate`; InvalidArgumentError if the game does not have the seat."""
+    """Build the response of `/ai/evaluate`. Raises InvalidArgumentError if the game does not have the seat."""
     breakdown = _seat_evaluation_dict(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown, "nn_model_id": net.model_id}
 
 
 def build_validation_response(result: WebTaskResult) -> Response:
-    """The response of `/rules/evaluate_move`. With `next_state`, the game would apply the move twice."""
+    """Build the response of `/rules/evaluate_move`. It omits `next_state`, or the game would apply the move twice."""
     return {"valid": result.violation is None, "validation_error": result.violation}
 
 
 def build_choice_response(name: str, request: request_schemas.ChoiceRequest) -> Response:
-    """The response of `/ai/choice/NAME`; InvalidArgumentError if the options are not those of this choice."""
+    """Build the response of `/ai/choice/NAME`. Raises InvalidArgumentError if the options do not fit this choice."""
     try:
         option = max(request.options, key=CHOICE_SCORES[name])
     except (KeyError, TypeError, AttributeError):
@@ -90,7 +90,7 @@ def build_choice_response(name: str, request: request_schemas.ChoiceRequest) -> 
 def build_ladder_health(
     query: request_schemas.LadderHealthQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
 ) -> Response:
-    """The response of `/internal/ladder/health`. No file can be missing: every tier can use the expert's net."""
+    """Build the response of `/internal/ladder/health`. It has no faults, since every tier can use the expert."""
     tiers = [
         _describe_tier(key, difficulty, get_champion(str(key)))
         for key in CONFIG_KEYS
@@ -122,13 +122,15 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
 
 def _seat_evaluation_dict(state: request_schemas.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
     players = state.players
-    own = next((player for player in players if player.player_number == seat), None)
-    if own is None or seat > len(players):
+    counters = next((player for player in players if player.player_number == seat), None)
+    if counters is None or seat > len(players):
         raise InvalidArgumentError(f"this game has no seat {seat}")
+    mean_territory = fmean(player.territory_spaces for player in players)
+    mean_eliminated = fmean(player.eliminated_rings for player in players)
     return {
         "totalEval": _win_margin_percent(result, seat),
-        "territoryEval": round(own.territory_spaces - fmean(player.territory_spaces for player in players), DIGITS),
-        "ringEval": round(own.eliminated_rings - fmean(player.eliminated_rings for player in players), DIGITS),
+        "territoryEval": round(counters.territory_spaces - mean_territory, DIGITS),
+        "ringEval": round(counters.eliminated_rings - mean_eliminated, DIGITS),
         "winProbability": round(result.chances[seat - 1], DIGITS),
     }
 

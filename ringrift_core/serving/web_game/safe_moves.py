@@ -1,17 +1,17 @@
-"""Finds the legal decisions that a caller accepts, and those after which the game can finish the turn."""
+"""Finds the legal decisions that the web game accepts, and those after which it can finish the turn."""
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 
-LOOKAHEAD_POSITIONS_MAX = 2000  # for one request; chain captures can have millions
-DEPTH_MAX = 100  # decisions in a turn
+LOOKAHEAD_POSITIONS_MAX = 2000  # positions tried per request; chain captures can have millions
+DEPTH_MAX = 100  # most decisions of a turn that the lookahead follows
 SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, even where lines need four markers
 
 
 def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claimed_region: bool = False) -> list[int]:
-    """The legal decisions that the caller offers and can play; empty only in recovery."""
+    """List the legal decisions that the caller offers and can play. The list can be empty only in recovery."""
     legal = position.legal_decisions()
     phase = position.fields[at.PHASE]
     actions = position.board.actions
@@ -21,15 +21,17 @@ def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claime
     if position.fields[at.PENDING]:
         return legal[:1]  # the game completes a slide itself
     if special + at.SKIP_RECOVERY in legal:
-        return [] if caller is WebCallerKind.SANDBOX else [it for it in legal[:-1] if _is_playable_slide(position, it)]
+        if caller is WebCallerKind.SANDBOX:
+            return []
+        return [slide for slide in legal[:-1] if _is_playable_slide(position, slide)]
     if phase == at.LINES:
-        whole = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
-        return [decision for decision in whole if not is_overlength_line(position, decision)] or whole
-    missing = {
+        whole_lines = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
+        return [decision for decision in whole_lines if not is_overlength_line(position, decision)] or whole_lines
+    is_unavailable = {
         special + at.SKIP_CAPTURE: caller is WebCallerKind.SERVER,
         special + at.SKIP_TERRITORY: has_claimed_region,
     }
-    return [decision for decision in legal if not missing.get(decision)] or legal
+    return [decision for decision in legal if not is_unavailable.get(decision)] or legal
 
 
 def is_overlength_line(position: Position, decision: int) -> bool:
@@ -55,7 +57,7 @@ class HangingMoveLookahead:
         position = self._position
         if position.fields[at.PHASE] >= at.LINES:
             return True
-        before = position.state.copy()
+        saved_state = position.state.copy()
         position.apply(decision)
         self._positions_left -= 1
         if position.fields[at.PHASE] == at.LINES:
@@ -64,12 +66,15 @@ class HangingMoveLookahead:
             is_safe = True
         else:
             is_safe = any(self.avoids_hang(move, depth + 1) for move in list_accepted_moves(position, self._caller))
-        position.state[:] = before
+        position.state[:] = saved_state
         return is_safe
 
 
 def _filter_placements(legal: list[int], special: int, caller: WebCallerKind) -> list[int]:
-    """The sandbox places single rings and never swaps; the server offers more rings only where one is legal."""
+    """Keep the decisions of the placement phase that the caller offers. `special` is the first SPECIAL id.
+
+    The sandbox places single rings and never swaps. The server offers more rings only where a single one is legal.
+    """
     singles = [decision for decision in legal if decision < special and decision % at.PLACE_MAX == 0]
     if caller is WebCallerKind.SANDBOX:
         return singles + [decision for decision in legal if decision >= special and decision != special + at.SWAP_SIDES]
@@ -80,26 +85,26 @@ def _filter_placements(legal: list[int], special: int, caller: WebCallerKind) ->
 def _is_playable_slide(position: Position, decision: int) -> bool:
     """Whether the first run that the server detects after a slide is a line."""
     board = position.board
-    needed = position.fields[at.LINE_LENGTH]
+    line_length = position.fields[at.LINE_LENGTH]
     source, landing = board.actions.ray_endpoints(decision)
     if position.fields[at.CODE + landing] != at.EMPTY:
         return False
-    detected = SQUARE8_DETECTED_RUN if board.board_type == "square8" else needed
+    detected_length = SQUARE8_DETECTED_RUN if board.board_type == "square8" else line_length
     for dx, dy in board.axes:
         run = 1 + sum(_count_consecutive_markers(position, landing, (sign * dx, sign * dy), source) for sign in (1, -1))
-        if run >= detected:
-            return run >= needed
+        if run >= detected_length:
+            return run >= line_length
     return False
 
 
 def _count_consecutive_markers(position: Position, start: int, step: tuple[int, int], vacated: int) -> int:
-    """The mover's consecutive markers beyond `start` in one direction."""
+    """Count the mover's consecutive markers beyond `start` in one direction."""
     board = position.board
     x, y = position.board.cells[start]
     count = 0
     while True:
-        x = x + step[0]
-        y = y + step[1]
+        x += step[0]
+        y += step[1]
         cell = board.index.get((x, y), board.cell_count)
         if cell == vacated or position.fields[at.CODE + cell] != position.fields[at.PLAYER]:
             return count

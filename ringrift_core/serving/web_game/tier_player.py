@@ -22,7 +22,7 @@ from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
 
 SQUARE8_CENTRE = range(2, 6)
-IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
+IMPLAUSIBLE_PENALTY = 1000.0  # subtracted from implausible logits, which then win only if all others hang the game
 
 
 class ChosenDecision(NamedTuple):
@@ -44,44 +44,56 @@ class TierPlayer:
     def choose(
         self, position: Position, accepted: list[int], caller: WebCallerKind, rng: np.random.Generator
     ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
-        """Choose one of the accepted decisions; one that hangs the game only if all do."""
-        if self.tier.temperature is not None and (openings := _tallest_central_placements(position, accepted)):
-            accepted = [int(rng.choice(openings))]
+        """Choose one of the accepted decisions, avoiding those that hang the web game if possible."""
+        if self.tier.temperature is not None:
+            openings = _tallest_central_placements(position, accepted)
+            if openings:
+                accepted = [int(rng.choice(openings))]
         if len(accepted) == 1:
-            return ChosenDecision(accepted[0], (yield from self.estimate_win_chances(position, sims=0)))
+            chances = yield from self.estimate_win_chances(position, sims=0)
+            return ChosenDecision(accepted[0], chances)
+
+        # Rank the decisions by the noisy policy, and keep the best safe ones. Wins within the turn come first.
         game = _build_game(position)
         policy = yield from self._run_net(game)
         scores = self._noisy_logits(policy, accepted, rng)
         ranking = sorted(scores, key=scores.__getitem__, reverse=True)
         count = self.tier.considered
         is_safe = HangingMoveLookahead(position, caller).avoids_hang
-        if self.tier.finds_wins and (wins := _winning_decisions(game)):
+        if self.tier.finds_wins:
+            wins = _winning_decisions(game)
             ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
+
+        # A search decides among them, unless no slot becomes free before the deadline.
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
-            if result := (yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)):
+            result = yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)
+            if result is not None:
                 return ChosenDecision(result.best, result.values, result.sims)
         return ChosenDecision(candidates[0], policy.values)
 
     def estimate_win_chances(
         self, position: Position, sims: int
     ) -> Generator[SearchQuery, SearchResult | None, list[float]]:
-        """Each agent's win probability, at the next decision with a choice."""
+        """Estimate each agent's win probability at the next decision with a choice."""
         game = _build_game(position)
         game.advance()
-        if (outcome := game.outcome) is not None:
+        outcome = game.outcome
+        if outcome is not None:
             return [float(agent == outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        result = (yield SearchQuery(game, self.net, sims, self.deadline)) or (yield from self._run_net(game))
+        result = yield SearchQuery(game, self.net, sims, self.deadline)
+        if result is None:
+            result = yield from self._run_net(game)
         return result.values
 
     def _run_net(self, game: Game) -> Generator[SearchQuery, SearchResult | None, SearchResult]:
-        result = yield SearchQuery(game, self.net, 0, inf)
+        result = yield SearchQuery(game, self.net, sims=0, until=inf)
         assert result is not None, "a search without a deadline waits for its slot"
         return result
 
     def _noisy_logits(self, policy: SearchResult, accepted: list[int], rng: np.random.Generator) -> dict[int, float]:
-        """Logits with Gumbel noise: the highest one of any subset is a sample of the policy on that subset."""
+        """Return logits with Gumbel noise. The highest one of any subset is a sample of the policy on that subset."""
         scores = rng.gumbel(size=len(accepted))
         if self.tier.temperature is not None:
             priors = policy.priors[np.searchsorted(policy.ids, accepted)]
@@ -92,14 +104,15 @@ class TierPlayer:
 
 
 def _winning_decisions(game: Game) -> set[int]:
-    """The decisions that win in this turn. With more players, the web game does not award all of our wins."""
+    """Find the decisions that win in this turn, for two players. With more, the web game ignores some of our wins."""
     if game.variant.players != 2 or not is_small_enough_to_solve(game.config_key):
         return set()
-    return set(compress(game.legal_decisions(), winning_decision_mask(GameBatch.of(game), np.array([0]))))
+    is_win = winning_decision_mask(GameBatch.of(game), np.array([0]))
+    return set(compress(game.legal_decisions(), is_win))
 
 
 def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
-    """The tallest central placements on the empty board of square8_2p; none in any other position.
+    """List the tallest central placements if this is the empty board of square8_2p, and otherwise nothing.
 
     There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
     the reach of any search.
@@ -109,12 +122,12 @@ def _tallest_central_placements(position: Position, accepted: list[int]) -> list
         return []
     if position.state[at.CODE : at.CODE + board.cell_count].any():
         return []
-    rings = {
-        decision: action.number
-        for decision in accepted
-        if (action := board.decode(decision)).kind is ActionKind.PLACE
-        and all(coordinate in SQUARE8_CENTRE for coordinate in board.cells[action.cell])
-    }
+
+    rings = {}
+    for decision in accepted:
+        action = board.decode(decision)
+        if action.kind is ActionKind.PLACE and all(axis in SQUARE8_CENTRE for axis in board.cells[action.cell]):
+            rings[decision] = action.number
     return [decision for decision in rings if rings[decision] == max(rings.values())]
 
 

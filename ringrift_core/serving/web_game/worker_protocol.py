@@ -37,7 +37,7 @@ WebTask = ChooseMove | EvaluatePosition | ValidateMove
 class WebTaskResult(Struct, frozen=True):
     """The result of any task."""
 
-    chances: tuple[float, ...] = ()  # of winning, by seat
+    chances: tuple[float, ...] = ()  # win probability by seat
     move: Move | None = None
     sims: int = 0
     violation: str | None = None  # why the move is illegal

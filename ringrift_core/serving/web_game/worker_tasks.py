@@ -47,11 +47,15 @@ def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
     position = build_position(state)
     if request.player_number != state.current_player:
         raise RulesError(f"seat {state.current_player} is to move, not seat {request.player_number}")
+
     has_claimed_region = any(move.type == "choose_territory_option" for move in current_turn_moves(state))
     accepted = list_accepted_moves(position, caller, has_claimed_region=has_claimed_region)
     if not accepted:
         raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
-    rng = np.random.default_rng(None if request.seed is None else (abs(request.seed), len(state.move_history)))
+
+    # The web game sends one seed for a whole game, so the number of the move is mixed in.
+    seed = None if request.seed is None else (abs(request.seed), len(state.move_history))
+    rng = np.random.default_rng(seed)
     player = _build_player(LADDER[request.difficulty], task, state, evaluators)
     choice = yield from player.choose(position, accepted, caller, rng)
     return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
@@ -64,7 +68,8 @@ def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _T
         winners = [state.winner] if state.winner in seats else seats
         return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))
     player = _build_player(EVALUATION_TIER, task, state, evaluators)
-    return WebTaskResult(tuple((yield from player.estimate_win_chances(build_position(state), EVALUATION_TIER.sims))))
+    chances = yield from player.estimate_win_chances(build_position(state), EVALUATION_TIER.sims)
+    return WebTaskResult(tuple(chances))
 
 
 def _build_player(tier: DifficultyTier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:
