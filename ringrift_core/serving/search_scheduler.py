@@ -190,7 +190,7 @@ class SearchScheduler:
 
     def _free_idle_lanes(self) -> None:
         idle_lanes = [(lane.stepped_at, lane_key) for lane_key, lane in self._lanes.items() if not lane.is_busy]
-        idle_lanes.sort(reverse=True)
+        idle_lanes.sort(key=lambda entry: entry[0], reverse=True)  # times can be equal, and lane keys have no order
         for rank, (stepped_at, lane_key) in enumerate(idle_lanes):
             if rank >= IDLE_LANES_MAX or self._clock() - stepped_at > IDLE_S:
                 del self._lanes[lane_key]

@@ -261,6 +261,15 @@ def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkey
     assert (asked.responses[running][0], asked.responses[queued][0], asked.worker.is_busy) == (499, 499, False)
 
 
+def test_worker_survives_cancelling_searches_of_two_lanes_that_never_ran(asked: Asked):
+    remaining = asked.order(game=GAME, sims=2, search=1)
+    move = asked.order("move", game=GAME, sims=2)
+    analysis = asked.order("analysis", game=GAME, sims=2)
+    asked.worker.step()
+    asked.worker.receive_request_bytes(b"%d cancel 0\n%d cancel 0\n" % (move, analysis))
+    assert asked.answer(remaining)["sims"] == 2
+
+
 @pytest.mark.parametrize(("form", "version"), [({}, 2), ({"search": 1}, 1), ({"level": "advanced"}, 1)])
 def test_the_response_names_the_search_version_and_levels_keep_theirs(asked: Asked, form, version):
     assert asked.move(game=GAME, plies=OPENING, **form)["search"] == version
