@@ -92,14 +92,8 @@ class AutoScaler:
         plan = ledger.plan
         count = len(ledger.rentals)
         useful = count_useful_machines(ledger, cluster)
-        if ledger.end_all_at:
-            message = "all machines are being shut down"
-        elif not plan.machines:
-            message = "no machines are wanted"
-        elif cluster.join_problem:
-            message = cluster.join_problem
-        elif 0 < plan.budget_dollars <= ledger.exhausted_budget:
-            message = "the budget is used up, except for its reserve; raise it to continue"
+        if stop_reason := _explain_no_renting(ledger, cluster):
+            message = stop_reason
         elif not cluster.work:
             message = ": ".join(filter(None, ("additional machines would be idle", cluster.limit_reason)))
         elif now < ledger.trusted_from:
@@ -161,7 +155,7 @@ class AutoScaler:
             rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.DRAINING and rental.may_return
         )
         can_resume = cluster.work and budget_runway_s(ledger) > self._min_runway_s(len(ledger.rentals))
-        return list(draining) if can_resume else []
+        return list(draining) if can_resume and ledger.end is None else []
 
     def offer_rejection_reason(self, ledger: Ledger, request: MachineRequest, offer: MachineOffer, now: float) -> str:
         """Why an offer is not taken; "" if it may be."""
@@ -234,6 +228,21 @@ def _offer_rejection(ledger: Ledger, choice: MatchedOffer, now: float) -> str:
         return "the traffic of the best remaining offer would cost more than the machine"
     if bad_host is not None and now - bad_host.at < HOST_BAN_S[min(bad_host.failures, len(HOST_BAN_S)) - 1]:
         return "machines from this host recently failed to start, were faulty, or cost more than advertised"
+    return ""
+
+
+def _explain_no_renting(ledger: Ledger, cluster: ClusterView) -> str:
+    """Return why no machine is rented until a person acts, or "" if there is no such reason."""
+    if ledger.end_all_at:
+        return "all machines are being shut down"
+    if ledger.end is not None:
+        return f"renting has ended with {ledger.unspent_dollars:.2f} dollars unspent: {ledger.end.reason}"
+    if not ledger.plan.machines:
+        return "no machines are wanted"
+    if cluster.join_problem:
+        return cluster.join_problem
+    if 0 < ledger.plan.budget_dollars <= ledger.exhausted_budget:
+        return "the budget is used up, except for its reserve; raise it to continue"
     return ""
 
 

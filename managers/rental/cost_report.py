@@ -91,7 +91,7 @@ def apply_budget_request(ledger: Ledger, request: BudgetChangeRequest, now: floa
     changes = {name: value for name, value in request if name in RentalPlan.model_fields and value is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     end_all_at = now if request.end_all else 0.0
-    return ledger.model_copy(update={"plan": plan, "end_all_at": end_all_at, "exhausted_budget": 0.0})
+    return ledger.model_copy(update={"plan": plan, "end_all_at": end_all_at}).with_renting_resumed()
 
 
 def build_cost_report(

@@ -17,8 +17,9 @@ from managers.rental.traffic_costs import TrafficCostMeter
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
-FORMAT = "ringrift.rental/2"  # docs/formats/rental.md
+FORMAT = "ringrift.rental/3"  # docs/formats/rental.md
 FORMAT_1 = "ringrift.rental/1"
+FORMAT_2 = "ringrift.rental/2"
 HOUR_S = 3600.0
 LISTING_S = 0.3  # time that each machine adds to a listing: Vast.ai allows a page of 25 every 5.5 s
 FRESH_S = 300.0  # an older listed price is not relied on, because the machine may have begun to run since
@@ -137,6 +138,23 @@ class AccountStatus(StateRecord):
     closed: Text = ""  # the provider's message for that refusal
 
 
+class RentalEndCause(StrEnum):
+    """Why renting ended before the budget was spent."""
+
+    NO_GAINS = "no_gains"
+    LEARNING_BROKEN = "learning_broken"
+    PROOF_FAILED = "proof_failed"
+    TRIAL_FINISHED = "trial_finished"
+
+
+class RentalEnd(StateRecord):
+    """The decision to release all machines and to keep the rest of the budget."""
+
+    cause: RentalEndCause
+    reason: Text  # a clause for people, such as "hex8_2p training jobs are failing"
+    at: Time
+
+
 class Ledger(StateRecord):
     """Everything that a cluster has rented."""
 
@@ -162,12 +180,13 @@ class Ledger(StateRecord):
     end_all_at: Time = 0.0  # when a user asked to destroy all machines; 0: not requested
     past_traffic_dollars: Dollars = 0.0  # the part of `past_dollars` that is for traffic
     exhausted_budget: Dollars = 0.0  # the budget at whose end the machines were released; 0: none
+    end: RentalEnd | None = None  # while it is set, machines are drained and none is rented
 
     @field_validator("form")
     @classmethod
     def _migrate_format(cls, version: str) -> str:
-        """Accept version 1. Version 2 only adds fields, and the next listing supplies the traffic prices."""
-        return FORMAT if version == FORMAT_1 else version
+        """Accept earlier versions. Later ones only add fields, and the next listing supplies the traffic prices."""
+        return FORMAT if version in {FORMAT_1, FORMAT_2} else version
 
     @property
     def updated_at(self) -> float:
@@ -200,6 +219,11 @@ class Ledger(StateRecord):
         return self.past_dollars + sum(rental.dollars for rental in self.rentals.values())
 
     @property
+    def unspent_dollars(self) -> float:
+        """The rest of the budget."""
+        return max(0.0, self.plan.budget_dollars - self.spent_dollars)
+
+    @property
     def running_hourly_price(self) -> float:
         """The dollars per hour of all machines while they run, whatever they do now."""
         return sum(rental.running_hourly_price for rental in self.rentals.values())
@@ -219,6 +243,14 @@ class Ledger(StateRecord):
     def account_status(self, provider: str) -> AccountStatus:
         """What is known of the account with a provider."""
         return self.accounts.get(provider) or AccountStatus()
+
+    def with_end(self, cause: RentalEndCause, reason: str, now: float) -> "Ledger":
+        """Return a copy in which renting has ended. If it has ended already, the first reason is kept."""
+        return self.model_copy(update={"end": self.end or RentalEnd(cause=cause, reason=reason, at=now)})
+
+    def with_renting_resumed(self) -> "Ledger":
+        """Return a copy in which renting continues after it has ended by itself. `end_all_at` is left as it is."""
+        return self.model_copy(update={"end": None, "exhausted_budget": 0.0})
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""

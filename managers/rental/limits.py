@@ -23,6 +23,9 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
     if ledger.end_all_at:
         return _end_all_machines(ledger, now, "all machines are being shut down")
 
+    if ledger.end is not None:
+        ledger = _release_machines(ledger, list(ledger.rentals.values()), now, ledger.end.reason)
+
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         if not surplus_machines(ledger):  # or else the money may be short only because of machines that leave anyway
             ledger = ledger.model_copy(update={"exhausted_budget": ledger.plan.budget_dollars})
@@ -46,8 +49,7 @@ def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
 def budget_runway_s(ledger: Ledger, more: float = 0.0) -> float:
     """Return the seconds until the budget is used up. `more` adds to the present dollars per hour."""
     rate = ledger.running_hourly_price + ledger.hourly_traffic_cost + more
-    left_dollars = ledger.plan.budget_dollars - ledger.spent_dollars
-    return max(0.0, left_dollars) / rate * HOUR_S if rate else float("inf")
+    return ledger.unspent_dollars / rate * HOUR_S if rate else float("inf")
 
 
 def surplus_machines(ledger: Ledger) -> list[Rental]:

@@ -23,7 +23,7 @@ def apply_plan_for_rent(ledger: Ledger, plan: RentalPlan) -> Ledger:
     if not plan.mentioned:
         return ledger
     names = list(plan.mentioned) if ledger.end_all_at else find_plan_differences(plan, ledger.settings_plan)
-    return _take_values(ledger, plan, names).model_copy(update={"end_all_at": 0.0, "exhausted_budget": 0.0})
+    return _take_values(ledger, plan, names).with_renting_resumed().model_copy(update={"end_all_at": 0.0})
 
 
 def find_plan_differences(plan: RentalPlan, other: RentalPlan) -> list[str]:

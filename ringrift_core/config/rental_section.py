@@ -81,6 +81,13 @@ class RentalPlan(SettingsSection):
 class RentalSettings(RentalPlan):
     """Machines that the cluster rents when it has work for them."""
 
+    follow_gains: bool = Field(
+        default=True,
+        description=(
+            "start with two machines, add more only after measured gains in strength, and end renting when the gains "
+            "stop or learning is broken; false: rent the whole plan until the budget is spent"
+        ),
+    )
     source: str | None = Field(
         default=None,
         max_length=1000,

@@ -3,6 +3,8 @@
 from managers.state.records.learners import Learner, NetStatus, Reign
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 
+FAILED_TESTS = 4  # gauntlets without a gain after which a size has levelled off
+
 
 def find_gains(learner: Learner) -> list[Reign]:
     """Return the promotions, oldest first, whose gain the gate or ratings showed and that has not been lost."""
@@ -25,6 +27,15 @@ def find_gains(learner: Learner) -> list[Reign]:
 
     # A gain has been lost if that champion is clearly stronger than the latest rated one.
     return [gain for gain in gains if not _is_stronger(learner.ladder_ratings.get(gain.sha256), latest)]
+
+
+def has_levelled_off(learner: Learner) -> bool:
+    """Whether nets of the present size have stopped gaining."""
+    player = learner.nets.get(learner.player or "")
+    if player is None:
+        return False
+    tests = sum(net.gauntlet is not None and net.arch == player.arch for net in learner.nets.values())
+    return min(tests, failed_candidate_streak(learner)) >= FAILED_TESTS
 
 
 def failed_candidate_streak(learner: Learner) -> int:
