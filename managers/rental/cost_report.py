@@ -5,9 +5,9 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from managers.rental.auto_scaling import MatchedOffer
 from managers.rental.ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
 from managers.rental.limits import budget_runway_s
+from managers.rental.offer_ranking import MatchedOffer
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, check_provider_limits
 

@@ -11,10 +11,11 @@ from dataclasses import replace
 from managers.audit.time_budget import DUTY
 from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.traffic_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
-from managers.rental.auto_scaling import AutoScaler, MatchedOffer
+from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cost_report import CostReport
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.limits import MINUTE_S, shutdown_reserve_s
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import MachineOffer, ProviderError
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
 from managers.runtime.clock import SteadyClock

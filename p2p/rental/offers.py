@@ -3,8 +3,8 @@
 import asyncio
 from difflib import get_close_matches
 
-from managers.rental.auto_scaling import MatchedOffer
 from managers.rental.gpu_names import normalize_gpu_name
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import OfferSearchCriteria, Provider, ProviderError
 from managers.state.printable_line import one_line
 from ringrift_core.config.rental_section import MachineRequest

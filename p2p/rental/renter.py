@@ -12,11 +12,12 @@ from functools import partial
 from typing import Protocol
 
 from managers.rental import actions, ledger_updates
-from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, MatchedOffer, count_useful_machines
+from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger, Rental
 from managers.rental.limits import release_over_limits
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,

@@ -2,10 +2,11 @@
 
 import pytest
 
-from managers.rental.auto_scaling import AutoScaler, MatchedOffer, rank_offers
+from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
 from managers.rental.ledger_updates import machine_type, record_order_refused
+from managers.rental.offer_ranking import MatchedOffer, rank_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 

@@ -3,8 +3,8 @@
 import pytest
 from pydantic import ValidationError
 
-from managers.rental.auto_scaling import MatchedOffer
 from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request, build_cost_report, is_all_destroyed
+from managers.rental.offer_ranking import MatchedOffer
 from ringrift_core.config.rental_section import MachineRequest
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 

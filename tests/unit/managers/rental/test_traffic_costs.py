@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from managers.rental.auto_scaling import AutoScaler, MatchedOffer
+from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import RentedNodeActivity
 from managers.rental.ledger import FORMAT, Ledger, RentalPhase
+from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.traffic_costs import (
     INSTALL_GB,
     UNMEASURED_GB_PER_HOUR,
