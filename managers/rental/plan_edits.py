@@ -1,14 +1,41 @@
-"""Decides what the rental plan in a node's settings changes in the plan in force when the node starts. Pure.
+"""Decides how a node's settings and `rent --budget` change the rental plan in force. Pure.
 
 `Ledger.settings_plan` has the values that were last taken from settings. A value that differs from it in the settings
 has been edited; one that differs from it in the plan in force has been set by an admin.
 """
 
 from collections.abc import Iterable
+from math import ceil
 
 from managers.rental.ledger import Ledger
-from ringrift_core.config.rental_section import RentalPlan
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
+
+# A full fleet spends a budget in this time. The rest of a ten-hour night is for the proof and for growing the fleet.
+FULL_FLEET_H = 5.0
+CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what data center GPUs charge more for
+MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
+CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
+FIRST_MACHINES = 2  # the limits always allow this many machines at the highest price
+CHOSEN_MACHINES_MAX = 300  # a larger cluster needs a leader with a free core (docs/design/size.md)
+
+
+def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: float = 0.0) -> RentalPlan:
+    """Choose machine types and limits with which `dollars` more can be spent in a night at these providers."""
+    hourly_limit = max(dollars / FULL_FLEET_H, FIRST_MACHINES * MACHINE_DOLLARS_PER_HOUR_MAX)
+    hourly_limit = min(hourly_limit, CHOSEN_MACHINES_MAX * MACHINE_DOLLARS_PER_HOUR_MAX)
+    requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX}
+    machines = [
+        MachineRequest.model_validate({"provider": provider, "gpu": gpu, **requirements})
+        for provider in providers
+        for gpu in CHOSEN_GPUS
+    ]
+    return RentalPlan(
+        machines=tuple(machines),
+        max_nodes=min(ceil(hourly_limit / CHEAP_MACHINE_DOLLARS_PER_HOUR), CHOSEN_MACHINES_MAX),
+        max_dollars_per_hour=hourly_limit,
+        budget_dollars=spent_dollars + dollars,
+    )
 
 
 def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:
