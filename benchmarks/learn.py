@@ -39,7 +39,8 @@ from time import sleep
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.errors import NodeNotRunningError
+from p2p.transport.client.unix_socket import fetch_blocking
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RingriftError

@@ -11,7 +11,8 @@ from pathlib import Path
 from managers.machine.node_folder import NodeFolder
 from managers.state.state_machine import StateMachine
 from p2p.backup.writer import BackupInProgressError, IncompleteBackupError, MissingChampionError, write_backup
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.errors import NodeNotRunningError
+from p2p.transport.client.unix_socket import fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 
 NICE = 15

@@ -20,7 +20,7 @@ from p2p.cli.shared_options import resolve_game
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.client.nets import NetClient
 from p2p.membership.repair.stored_state import read_stopped_node_state
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.errors import NodeNotRunningError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -95,7 +95,7 @@ class ClusterLookup:
         if not path.exists():
             if self._status is None:
                 raise StorageError(f"{net.sha256[:16]} is not in this folder; start the node, so that it can fetch it")
-            NetClient(None, self.node.data_dir).fetch_to_node(net.sha256)
+            NetClient(self.node.client).fetch_to_node(net.sha256)
         return path
 
     def localize_player(self, typed: str, game: str) -> str:
@@ -115,11 +115,11 @@ class ClusterLookup:
 
     @cached_property
     def _status(self) -> Any:  # noqa: ANN401 - JSON of any release; None if the node is stopped
-        if self.node.http is not None:
-            return json.loads(call_node(self.node, "/status"))
         try:
-            return json.loads(fetch_blocking(self.node.data_dir, "GET", "/status"))
+            return json.loads(call_node(self.node, "/status"))
         except NodeNotRunningError:
+            if self.node.http is not None:
+                raise
             return None
 
     @cached_property

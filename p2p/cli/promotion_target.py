@@ -80,7 +80,7 @@ def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOpti
     with suppress(UnknownNetError):
         net = cluster.find_net(str(path), game)
     with progress_display() as line:
-        client = NetClient(cluster.node.http, show_progress=line.show)
+        client = NetClient(cluster.node.client, show_progress=line.show)
         if net is None and client.node_has_net_file(str(path), ConfigKey.parse(resolve_game(*options))):
             if path.is_file():
                 line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
+from p2p.transport.client.errors import NodeNotRunningError, NodeUnreachable
 from ringrift_core.config.environment import (
     DEFAULT_URL,
     URL,
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from pydantic import BaseModel
 
     from p2p.client.node_http import NodeHttp
+    from p2p.transport.client.node_client import NodeClient
 
 TOKEN = "RINGRIFT_ADMIN_TOKEN"  # noqa: S105 - the name of the variable
 
@@ -52,6 +54,13 @@ class NodeTarget:
 
     http: "NodeHttp | None" = None
     data_dir: Path = Path()
+
+    @property
+    def client(self) -> "NodeClient":
+        """The client that reaches this node."""
+        from p2p.transport.client.unix_socket import SocketClient
+
+        return self.http or SocketClient(self.data_dir)
 
 
 def resolve_node_target(
@@ -94,67 +103,27 @@ def validate_url(text: str) -> str:
 
 
 def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[str, object] | None = None) -> bytes:
-    """Send a request to a node and return its response, a JSON object, unparsed.
+    """Send a command's request and return the response, an unparsed JSON object.
 
-    NodeUnreachable if no node responds, RingriftError with its message if it refuses.
+    Commands take NodeUnreachable to mean that there is no node: they exit with code 3, or work in the folder
+    themselves. A node that holds its socket but does not respond therefore raises a plain RingriftError.
     """
-    from p2p.transport.client.errors import NO_PATH
-
     try:
-        if node.http is not None:
-            return node.http.request(method, path, body)
-        return _call_via_socket(node.data_dir, path, method, body)
-    except RingriftError as error:
-        if str(error) == NO_PATH:
-            raise RingriftError(_no_route_message(node, path.partition("?")[0])) from None
+        return node.client.request(method, path, body)
+    except NodeUnreachable as error:
+        if node.http is None and not isinstance(error, NodeNotRunningError):
+            raise RingriftError(str(error)) from error
         raise
 
 
 def parse_response(schema: type[ResponseT], content: bytes) -> ResponseT:
-    """Parse a response, ignoring fields that only newer nodes send; RingriftError if it does not match the schema."""
-    from pydantic import ValidationError
+    """Parse a response as the client does. The client is imported late, so that `--help` needs no pydantic."""
+    from p2p.transport.client import node_client
 
-    try:
-        return schema.model_validate_json(content, extra="ignore")
-    except ValidationError as error:
-        where = ".".join(map(str, error.errors(include_input=False)[0]["loc"])) or "form"
-        raise RingriftError(
-            f"the node is running a different version of RingRift (its response differs in {where}); --json shows "
-            "the response unchanged"
-        ) from None
+    return node_client.parse_response(schema, content)
 
 
 def parse_json_object(content: bytes) -> dict[str, object]:
-    """Parse a response as a JSON object; RingriftError if it is anything else."""
-    try:
-        found = json.loads(content)
-    except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, dict):
-        raise RingriftError(
-            "the node is running a different version of RingRift (its response is not a JSON object); restart it"
-        )
-    return found
-
-
-def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
-    from p2p.transport.client.errors import NodeUnreachable
-    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
-
-    try:
-        content = fetch_blocking(data_dir, method, path, body)
-    except NodeNotRunningError:
-        folder = data_dir.absolute()
-        raise NodeUnreachable(
-            f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
-        ) from None
-    parse_json_object(content)
-    return content
-
-
-def _no_route_message(node: NodeTarget, path: str) -> str:
-    from urllib.parse import urlsplit
-
-    more = "" if node.http is None else urlsplit(node.http.url).path
-    advice = f"remove {more} from its URL" if more else "it runs another version of RingRift"
-    return f"the node has no route {more}{path}: {advice}"
+    """Parse a response of `call_node` without a schema."""
+    response: dict[str, object] = json.loads(content)
+    return response

@@ -8,10 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from p2p.transport.client.blocking_http import RequestBody
-from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
-from ringrift_core.errors import InvalidArgumentError, PreconditionError
-
 if TYPE_CHECKING:
     from managers.pipeline import Pipeline
 
@@ -27,28 +23,6 @@ class InProcessNode:
     def folder(self) -> Path:
         """The node's data folder."""
         return self.pipeline.node.folder.root
-
-    def request(self, method: str, path: str, body: RequestBody = None, timeout_s: float = 15.0) -> bytes:
-        """Send a request through the node's Unix socket and return the response, a JSON object.
-
-        PreconditionError on the node's own thread, which must not wait for itself; other errors as `NodeHttp.get`.
-        """
-        if threading.get_ident() == self.thread:
-            raise PreconditionError(
-                "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
-            )
-        # Only a process with a node needs these
-        from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
-        from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415
-
-        try:
-            return fetch_blocking(self.folder, method, path, body, timeout_s=timeout_s)
-        except NodeNotRunningError as error:
-            raise NodeUnreachable(str(error)) from None
-        except RequestError as refusal:
-            if refusal.status == 400:
-                raise InvalidArgumentError(str(refusal)) from None
-            raise NodeRefusal(str(refusal), refusal.status, refusal.code) from None
 
 
 _attached_nodes: list[InProcessNode] = []

@@ -19,7 +19,8 @@ from pydantic import Field, ValidationError
 from managers.events.base import Event
 from managers.events.catalog import make_event_by_name
 from managers.events.event_router import EventRouter
-from p2p.client.node_http import LenientResponseBase, NodeHttp
+from p2p.client.node_http import LenientResponseBase
+from p2p.transport.client.node_client import NodeClient
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
@@ -118,7 +119,7 @@ def parse_known_events(rows: Iterable[WireEvent]) -> list[Event]:
 class EventFollower:
     """Follows the events of a node from now on, and passes them to handlers through its own EventRouter."""
 
-    def __init__(self, http: NodeHttp, pause: Callable[[float], object] | None = None) -> None:
+    def __init__(self, http: NodeClient, pause: Callable[[float], object] | None = None) -> None:
         """Sends no request before `open`. `pause` waits for a number of seconds, by default at most until `close`."""
         self._http = http
         self._closed = threading.Event()
@@ -185,7 +186,7 @@ class EventFollower:
             self._cursor = message.id
 
 
-def fetch_event_pages(http: NodeHttp) -> Iterator[EventPage]:
+def fetch_event_pages(http: NodeClient) -> Iterator[EventPage]:
     """All events that a node still has, oldest first, in pages."""
     since: str | int = 0
     for _ in range(PAGES_MAX):

@@ -31,7 +31,8 @@ from managers.events.event_router import (
 from managers.state.ports import BusyError
 from p2p.client.attached import get_in_process_node
 from p2p.client.event_stream import NAME, STREAM, EventFollower, EventPage, fetch_event_pages, parse_known_events
-from p2p.client.node_http import LenientResponseBase, NodeHttp, node_http
+from p2p.client.node_http import LenientResponseBase, node_http
+from p2p.transport.client.node_client import NodeClient
 from ringrift_core.errors import PreconditionError
 
 ROUTERS_MAX = 8  # one for each node that a process calls
@@ -44,7 +45,7 @@ logger = logging.getLogger(__name__)
 class RemoteRouter(BaseRouter):
     """The methods of a node's EventRouter, over HTTP."""
 
-    def __init__(self, http: NodeHttp, wall: Callable[[], float]) -> None:
+    def __init__(self, http: NodeClient, wall: Callable[[], float]) -> None:
         """`wall` gives unix seconds. No request is sent before the first call of a method."""
         super().__init__(NAME, wall)
         self._http = http
@@ -71,7 +72,7 @@ class RemoteRouter(BaseRouter):
             return AwaitablePublish(event)
         if not self._sending.acquire(blocking=False):
             raise BusyError(
-                f"too many pending events: {SENDING_MAX} are still being sent to {self._http.url}; await them "
+                f"too many pending events: {SENDING_MAX} are still being sent to {self._http.label}; await them "
                 "before publishing more"
             )
         arrived = self._sender.submit(self._http.post, STREAM, LenientResponseBase, body)
@@ -178,6 +179,6 @@ def emit_training_completed(config: str, source: str | None = None, **more: obje
 
 
 @lru_cache(maxsize=ROUTERS_MAX)
-def _get_remote_router(http: NodeHttp) -> RemoteRouter:
+def _get_remote_router(http: NodeClient) -> RemoteRouter:
     """One router per node, so that all subscriptions share one stream."""
     return RemoteRouter(http, lambda: datetime.now(UTC).timestamp())

@@ -8,6 +8,7 @@ from managers.experiments.schemas import ExperimentList, ExperimentReport, Exper
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.cluster_settings import ConfigChangeResult
 from p2p.transport.client.errors import NodeUnreachable
+from p2p.transport.client.node_client import parse_response
 from ringrift_core.errors import RingriftError
 
 POLL_S = 2.0
@@ -33,7 +34,7 @@ class ExperimentClient:
 
     def list(self) -> tuple[ExperimentReport, ...]:
         """All experiments that the cluster remembers, newest first."""
-        return ExperimentList.model_validate_json(self.send("GET", "/experiments", None), extra="ignore").experiments
+        return parse_response(ExperimentList, self.send("GET", "/experiments", None)).experiments
 
     def wait(self, experiment: int, on_progress: Callable[[ExperimentReport], None] | None = None) -> ExperimentReport:
         """Wait until an experiment has ended, even across a restart of the node."""
@@ -59,12 +60,12 @@ class ExperimentClient:
     def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigChangeResult:
         """Apply the settings of the winner, or of another variant; `force` if it was not shown to be better."""
         content = self.send("POST", f"/admin/experiments/{experiment}/adopt", {"variant": variant, "force": force})
-        return ConfigChangeResult.model_validate_json(content, extra="ignore")
+        return parse_response(ConfigChangeResult, content)
 
     def undo(self, experiment: int) -> ConfigChangeResult:
         """Restore the settings from before `adopt`."""
         content = self.send("POST", f"/admin/experiments/{experiment}/undo", {})
-        return ConfigChangeResult.model_validate_json(content, extra="ignore")
+        return parse_response(ConfigChangeResult, content)
 
     def _request_report(self, method: str, path: str, body: Mapping[str, object] | None = None) -> ExperimentReport:
-        return ExperimentReport.model_validate_json(self.send(method, path, body), extra="ignore")
+        return parse_response(ExperimentReport, self.send(method, path, body))

@@ -4,12 +4,12 @@ import hashlib
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from http import HTTPStatus
 from pathlib import Path
 from typing import BinaryIO, TypeVar
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
-from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import DIGEST_PREFIX, normalize_name, resolve_net
 from managers.promotion.records import PromotionResult
 from managers.promotion.results import dry_run_result
@@ -18,33 +18,27 @@ from managers.state.records.net_labels import NOTE_CHARS_MAX
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.nets import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.api.schemas.responses import GauntletPlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
-from p2p.client.node_http import NodeHttp
 from p2p.transport.client.blocking_http import RequestBody
-from p2p.transport.client.errors import NO_PATH, NodeRefusal, NodeUnreachable
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
-from p2p.transport.server.error_responses import RequestError
-from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
+from p2p.transport.client.errors import NodeUnreachable, RequestError
+from p2p.transport.client.node_client import NodeClient, parse_response
+from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX
-from ringrift_core.storage import read_bounded, write_atomic
+from ringrift_core.storage import write_atomic
 
 CHUNK_BYTES_MIN = 16 << 10
 RETRY_S = 1.0
 RETRIES_MAX = 30  # in a row; enough for an election
 TRANSIENT = frozenset({408, 503})  # HTTP statuses
-REFUSALS = (NodeRefusal, RequestError)  # over HTTP, and through the Unix socket
 
 Response = TypeVar("Response", bound=BaseModel)
 
 
 class NetClient:
-    """Talks to the node at `http`, or else to the one in `data_dir`; all methods raise RingriftError."""
+    """Manages nets through one node. All methods raise RingriftError if they fail."""
 
-    def __init__(
-        self, http: NodeHttp | None, data_dir: Path = Path(), show_progress: Callable[[str], None] = lambda _: None
-    ) -> None:
-        self._http = http
-        self._data_dir = data_dir
+    def __init__(self, node: NodeClient, show_progress: Callable[[str], None] = lambda _: None) -> None:
+        self._node = node
         self._show_progress = show_progress
 
     def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
@@ -121,10 +115,7 @@ class NetClient:
         """Write a net to a file, after checking its digest."""
         self._show_progress("downloading the net")
         self.fetch_to_node(sha256)
-        if self._http is None:
-            content = read_bounded(NodeFolder(self._data_dir).net(sha256), SIZE_MAX)
-        else:
-            content = self._http.download(f"/models/{sha256}/file", SIZE_MAX)
+        content = self._node.download(f"/models/{sha256}/file", SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError("the downloaded net is incomplete or damaged; try again, or use another node")
         write_atomic(path, content)
@@ -134,8 +125,8 @@ class NetClient:
         body = {"model_path": model_path, "board_type": key.board_type, "num_players": key.players, "dry_run": True}
         try:
             self._request("POST", "/admin/promote", GauntletPlanResponse, body)
-        except (RulesError, *REFUSALS) as error:
-            if getattr(error, "status", 400) not in {400, 404}:
+        except RequestError as error:
+            if error.status not in {HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND}:
                 raise
             return False
         return True
@@ -172,21 +163,7 @@ class NetClient:
         return self._request(method, path, schema, body)
 
     def _request(self, method: str, path: str, schema: type[Response], body: RequestBody = None) -> Response:
-        try:
-            if self._http is None:
-                content = fetch_blocking(self._data_dir, method, path, body)
-            else:
-                content = self._http.request(method, path, body)
-        except NodeNotRunningError as error:
-            raise NodeUnreachable(f"{error}; check --data-dir, or start a node there") from None
-        except REFUSALS as error:
-            if str(error) == NO_PATH:
-                raise RingriftError(f"this node or its leader has no route {path}; upgrade it to 0.4.0") from None
-            raise
-        try:
-            return schema.model_validate_json(content, extra="ignore")
-        except ValidationError:
-            raise RingriftError(f"the node's response to {path} is from another version of RingRift") from None
+        return parse_response(schema, self._node.request(method, path, body))
 
 
 def _validate_label_fields(name: str | None, note: str | None) -> dict[str, object]:
@@ -202,4 +179,4 @@ def _to_valid_unicode(filename: str) -> str:
 
 
 def _is_transient_error(error: RingriftError) -> bool:
-    return isinstance(error, NodeUnreachable) or (isinstance(error, REFUSALS) and error.status in TRANSIENT)
+    return isinstance(error, NodeUnreachable) or (isinstance(error, RequestError) and error.status in TRANSIENT)

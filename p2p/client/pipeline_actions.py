@@ -8,14 +8,14 @@ import asyncio
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from pydantic import ValidationError
 
 from managers.promotion.records import PromotionResult
 from managers.state.records.jobs import JobStatus
-from p2p.api.schemas.pipeline_triggers import ExportResponse
+from p2p.api.schemas.pipeline_triggers import EXPORT_S, ExportResponse
 from p2p.api.schemas.responses import JobResponse, QueuedJobResponse, SyncResponse
 from p2p.client.attached import get_in_process_node
 from p2p.client.node_http import node_http
@@ -27,7 +27,6 @@ from ringrift_core.game.config_key import ConfigKey
 
 RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
-EXPORT_S = 1900.0  # longer than a node tries to fetch a replay window
 POLL_S = 2.0  # between two polls of a job
 
 ResultT = TypeVar("ResultT", PromotionResult, SyncResponse, JobResponse, ExportResponse)
@@ -64,7 +63,7 @@ async def trigger_npz_export(
     """
     del iteration
     started = monotonic()
-    http = replace(node_http(), timeout_s=EXPORT_S)
+    http = node_http().with_timeout(EXPORT_S)
     body = {"board_type": board_type, "num_players": num_players}
     export = await asyncio.to_thread(http.post, "/admin/export", ExportResponse, body)
     return ActionResult(not export.problems, monotonic() - started, "; ".join(export.problems) or None, export)

@@ -3,18 +3,17 @@
     node = make_promotion_client(http, data_dir)
     result = await node.promote(request, show_message)
 
-Any node of a cluster accepts these requests; the leader carries them out. Raises NodeNotRunningError (socket) or
-NodeUnreachable (HTTP) if no node responds, and a RingriftError with the node's message if it refuses.
+Any node of a cluster accepts these requests; the leader carries them out. The errors are those of NodeClient.
 """
 
 import asyncio
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
 from managers.promotion.net_importer import model_path_for_digest
 from managers.promotion.records import (
@@ -30,9 +29,9 @@ from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import ChampionInstallsResponse
 from p2p.client.cluster_status import describe_nodes_missing_net
 from p2p.client.node_http import NodeHttp
-from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
-from p2p.transport.client.unix_socket import NodeNotRunningError, request_json
-from p2p.transport.server.error_responses import RequestError
+from p2p.transport.client.errors import NodeNotRunningError, NodeUnreachable, RequestError
+from p2p.transport.client.node_client import NodeClient, parse_response
+from p2p.transport.client.unix_socket import request_json
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -54,23 +53,18 @@ class NodeCaller(Protocol):
 
 
 def make_promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
-    """The node at `http`; without it the one that runs in `data_dir`."""
-    return PromotionClient(_make_socket_caller(data_dir) if http is None else make_http_caller(http))
+    """Return a client for the node at `http` or, without it, for the node that runs in `data_dir`."""
+    if http is None:
+        return PromotionClient(partial(request_json, data_dir, timeout_s=REQUEST_S), is_local=True)
+    return PromotionClient(make_http_caller(http))
 
 
-def _make_socket_caller(data_dir: Path) -> NodeCaller:
-    async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        return await request_json(data_dir, method, path, body, timeout_s=REQUEST_S)
-
-    return call
-
-
-def make_http_caller(http: NodeHttp) -> NodeCaller:
-    """A function that calls a node over HTTP."""
-    patient = replace(http, timeout_s=REQUEST_S)
+def make_http_caller(http: NodeClient) -> NodeCaller:
+    """Wrap a blocking client in a coroutine function, which sends each request in a thread."""
+    client = http.with_timeout(REQUEST_S)
 
     async def call(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        response: dict[str, object] = json.loads(await asyncio.to_thread(patient.request, method, path, body))
+        response: dict[str, object] = json.loads(await asyncio.to_thread(client.request, method, path, body))
         return response
 
     return call
@@ -79,7 +73,9 @@ def make_http_caller(http: NodeHttp) -> NodeCaller:
 class PromotionClient:
     """Sends promotion requests to one running node."""
 
-    def __init__(self, call_node: NodeCaller) -> None:
+    def __init__(self, call_node: NodeCaller, *, is_local: bool = False) -> None:
+        """With `is_local`, waiting ends as soon as the node has stopped. Other nodes get time to restart."""
+        self._is_local = is_local
         self._call_node = call_node
 
     async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
@@ -96,9 +92,9 @@ class PromotionClient:
             try:
                 ticket = await self._refresh_ticket(ticket) or await self._submit_promotion(request)
                 failures = 0
-            except NodeNotRunningError:
-                raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
-            except (NodeUnreachable, NodeRefusal, RequestError) as error:
+            except (NodeUnreachable, RequestError) as error:
+                if self._is_local and isinstance(error, NodeNotRunningError):
+                    raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
                 failures += 1
                 if failures >= FAILED_POLLS_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:
                     raise
@@ -114,7 +110,7 @@ class PromotionClient:
         """The request as the leader has it now; None if it does not know it."""
         try:
             found = _parse_response(await self._call_node("GET", f"{PROMOTE_PATH}/{ticket.number}"), PromotionTicket)
-        except (NodeRefusal, RequestError) as error:
+        except RequestError as error:
             if error.status != NOT_FOUND:
                 raise
             return None
@@ -174,7 +170,4 @@ class PromotionClient:
 
 
 def _parse_response(response: object, schema: type[ResponseT]) -> ResponseT:
-    try:
-        return schema.model_validate(response, extra="ignore")
-    except ValidationError as error:
-        raise RingriftError("the running loop uses a different version of RingRift; restart it") from error
+    return parse_response(schema, json.dumps(response).encode())

@@ -23,7 +23,8 @@ from p2p.auth.private_files import can_remove_group_access, is_exposed_to_others
 from p2p.auth.secret_reloader import SecretReloader
 from p2p.auth.token_credentials import find_token_conflicts
 from p2p.doctor.facts import ListenHostAndTlsFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.errors import NodeNotRunningError
+from p2p.transport.client.unix_socket import fetch_blocking
 from p2p.transport.socket_path import read_socket_record
 from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
 from ringrift_core.config.environment import ConfigError

@@ -36,9 +36,7 @@ from p2p.node.data_folder import open_stopped_node_state
 from p2p.node.http_server import log_outcome
 from p2p.node.monitoring.coordination_log import log_to_folder
 from p2p.node.orchestrator import run_node_without_http
-from p2p.transport.client.errors import NodeRefusal
-from p2p.transport.client.unix_socket import NodeNotRunningError
-from p2p.transport.server.error_responses import RequestError
+from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal, RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERTS, expert_net_path, normalize_player_name, require_net_file

@@ -18,7 +18,8 @@ from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.node.data_folder import has_raft_log, has_single_node_log
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.errors import NodeNotRunningError
+from p2p.transport.client.unix_socket import fetch_blocking
 from p2p.transport.socket_path import RECORD, socket_file_name, write_socket_record
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError

@@ -6,6 +6,8 @@ from pydantic import Field
 
 from managers.state.records.base import Name, StateRecord
 
+EXPORT_S = 1900.0  # a client's time limit for an export: longer than a node tries to fetch a replay window
+
 
 class SelfplayRequest(StateRecord):
     """The body of `POST /admin/selfplay`."""

@@ -9,7 +9,7 @@ from managers.events.base import Reason
 from managers.promotion.records import ModelPath, PromotionRequest
 from managers.state.records.base import Name, StateRecord, Text
 from p2p.auth.token_credentials import CHARS_MAX
-from p2p.transport.server.error_responses import RequestError
+from p2p.transport.client.errors import RequestError
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
 from ringrift_core.errors import InvalidArgumentError

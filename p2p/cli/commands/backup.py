@@ -148,7 +148,8 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
     from p2p.membership.repair.stopped_node import read_node_facts
     from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_node_state
-    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+    from p2p.transport.client.errors import NodeNotRunningError
+    from p2p.transport.client.unix_socket import fetch_blocking
     from ringrift_core.errors import RingriftError
 
     try:

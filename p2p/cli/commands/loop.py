@@ -180,14 +180,12 @@ def run_foreground_node(
 
 def require_no_running_loop(settings: "Settings") -> None:
     """RingriftError if a loop runs in the folder already."""
-    from p2p.transport.client.unix_socket import NodeNotRunningError, request_json
+    from p2p.transport.client.unix_socket import is_node_running
     from p2p.transport.socket_path import find_running_pid
     from ringrift_core.errors import RingriftError
 
     folder = settings.node.data_dir
-    try:
-        run_coroutine(request_json(folder, "GET", "/health"))
-    except NodeNotRunningError:
+    if not is_node_running(folder):
         return
     raise RingriftError(
         f"{folder.absolute()}: a loop is already running there (process {find_running_pid(folder)}); watch it with "

@@ -26,7 +26,7 @@ from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.settings import format_settings_change
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
-from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.unix_socket import is_node_running
 from ringrift_core.commands.progress_line import progress_display
 from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 from ringrift_core.errors import InvalidArgumentError
@@ -63,7 +63,7 @@ class ExperimentCliSession:
                 raise InvalidArgumentError(
                     f"a dry run does not upload {path}; run `ringrift-p2p models upload`, and use its name"
                 )
-            net = NetClient(self._node.http, self._node.data_dir).upload(path, game=request.game)
+            net = NetClient(self._node.client).upload(path, game=request.game)
             typer.echo(f"uploaded {path} as {net.sha256[:12]}", err=True)
             changes["game"] = net.game
             return net.sha256 + player.removeprefix(name)
@@ -133,17 +133,9 @@ def connect_or_start_node(
         data_dir = Path()
     node = resolve_node_target(url, data_dir)
     may_run = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
-    is_temporary = may_run and not _is_node_running(node.data_dir)
+    is_temporary = may_run and not is_node_running(node.data_dir)
     with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
         yield ExperimentCliSession(node, as_json=as_json, is_temporary=is_temporary)
-
-
-def _is_node_running(data_dir: Path) -> bool:
-    try:
-        fetch_blocking(data_dir, "GET", "/livez")
-    except NodeNotRunningError:
-        return False
-    return True
 
 
 @contextmanager

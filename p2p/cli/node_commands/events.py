@@ -66,7 +66,7 @@ def incidents(
 def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
     """Print the events page by page, and return their number."""
     from p2p.api.schemas.responses import EventsResponse
-    from p2p.cli.views.cluster_tables import format_event
+    from p2p.cli.views.events import format_event
 
     cursor = since
     outage_s = 0.0

@@ -156,7 +156,7 @@ def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator[tuple["
 
     node = resolve_node_target(url, data_dir)
     with progress_display() as line:
-        yield NetClient(node.http, node.data_dir, line.show), ClusterLookup(node)
+        yield NetClient(node.client, line.show), ClusterLookup(node)
 
 
 def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:

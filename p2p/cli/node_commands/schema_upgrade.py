@@ -70,18 +70,14 @@ def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settin
     """
     from managers.machine.node_folder import NodeFolder
     from p2p.cli.commands.loop import load_cli_settings
-    from p2p.transport.client.unix_socket import NodeNotRunningError, fetch_blocking
+    from p2p.transport.client.unix_socket import is_node_running
     from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 
     names_url = url is not None or (data_dir is None and any(map(copy_environment().get, URL_VARIABLES)))
     root = (data_dir or Path()).absolute()
-    if names_url or not NodeFolder(root).log.exists():
+    if names_url or not NodeFolder(root).log.exists() or is_node_running(root):
         return None
-    try:
-        fetch_blocking(root, "GET", "/health")
-    except NodeNotRunningError:
-        return load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
-    return None
+    return load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
 
 
 def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":

@@ -47,8 +47,7 @@ def render_node_status(content: bytes) -> "RenderableType":
     from rich.text import Text
 
     from managers.report.status_records import NodeStatus
-    from p2p.cli.views.cluster_tables import format_node_role
-    from p2p.cli.views.status import render_advice, render_header, render_status_body
+    from p2p.cli.views.status import format_node_role, render_advice, render_header, render_status_body
 
     status = parse_response(NodeStatus, content)
     role = Text(format_node_role(status))

@@ -1,20 +1,17 @@
 """Renders the responses of a node as tables and lines for a terminal."""
 
-import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime
 from statistics import fmean
 
 from managers.cluster.usage_records import RESOURCES
-from managers.events.catalog import INCIDENT_TYPES
-from managers.events.records import EventRow
 from managers.report.learning.records import ModelRow
-from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
+from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from p2p.api.schemas.responses import NodeUsageRow
 from p2p.cli.views.responsive_table import TerminalTable
 from p2p.cli.views.status import format_bundled_result
+from p2p.cli.views.values import LINE_CHARS_MAX, to_local_datetime
 from p2p.membership.voters.records import VoterRow, VotersResponse
 from ringrift_core.evaluation.ratings.estimates import format_elo
 
@@ -22,25 +19,10 @@ UNKNOWN = "unknown"
 DIGEST_CHARS = 10
 GIB = 1 << 30
 MIB = 1 << 20
-PAYLOAD_CHARS_MAX = 200
 LISTED_MAX = 30  # nodes that get a line each
 CAUSES_MAX = 50  # lines; the dashboard has all
-LINE_CHARS_MAX = 1000  # of a line
 USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
 NUMERIC_COLUMNS = ("cores", *USAGE_HEADINGS)
-
-
-def format_node_role(status: NodeStatus) -> str:
-    """Describe the role of a node in its cluster."""
-    parts = [f"role {status.role}"]
-    if status.leader_id is not None and status.role != "leader":
-        parts.append(f"leader {status.leader_id}")
-    if status.term is not None:
-        parts.append(f"term {status.term}")
-    parts += [f"epoch {status.epoch}", f"other nodes online: {status.alive_peer_count}"]
-    if status.cluster_id is not None:
-        parts.append(f"cluster {status.cluster_id}")
-    return one_line(", ".join(parts))
 
 
 def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> TerminalTable:
@@ -183,7 +165,7 @@ def models_table(models: Iterable[ModelRow]) -> TerminalTable:
         result = format_bundled_result(model.vs_bundled)
         digest = model.sha256[:DIGEST_CHARS]
         size = f"{model.size_bytes / MIB:.1f}"
-        made = _to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
+        made = to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
         table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, made, size, model.name)
     return table
 
@@ -194,31 +176,3 @@ def daemons_table(daemons: Mapping[str, DaemonRow]) -> TerminalTable:
     for name, daemon in daemons.items():
         table.add_row(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
     return table
-
-
-def format_event(event: EventRow) -> str:
-    """Format an event as a line, with its time in this machine's time zone."""
-    time = format_time(event.timestamp)
-    if event.type in INCIDENT_TYPES:
-        return f"{event.seq} {time} {event.type} {event.text}"
-    payload = format_value(dict(event.payload)) if event.payload else ""
-    text = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
-    return one_line(f"{event.seq} {time} {event.type} {event.source} {text}", LINE_CHARS_MAX)
-
-
-def format_value(value: object) -> str:
-    """Format any JSON value in one line."""
-    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return one_line(text)
-
-
-def format_time(seconds: float) -> str:
-    """Unix seconds as date and time in this machine's time zone."""
-    return _to_local_datetime(seconds).strftime("%Y-%m-%d %H:%M:%S")
-
-
-def _to_local_datetime(seconds: float) -> datetime:
-    try:
-        return datetime.fromtimestamp(seconds, UTC).astimezone()
-    except (OverflowError, ValueError, OSError):  # a node may send any number
-        return datetime.fromtimestamp(0, UTC)

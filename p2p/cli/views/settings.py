@@ -11,7 +11,7 @@ from p2p.api.schemas.cluster_settings import (
     ConfigResponse,
     SettingChange,
 )
-from p2p.cli.views.cluster_tables import format_value
+from p2p.cli.views.values import format_value
 from ringrift_core.config.settings_catalog import all_settings, unknown_setting_error
 
 

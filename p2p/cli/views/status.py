@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
@@ -19,9 +19,11 @@ from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import AblationResult, OpponentResult
 from p2p.cli.views.responsive_table import DASH, TerminalTable
-from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+
+if TYPE_CHECKING:
+    from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 
 RECENT_MAX = 8  # outcomes that are shown
 JOBS_SHOWN_MAX = 20
@@ -30,7 +32,7 @@ ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
 PROGRESS_LINES = 5  # for each step to the next champion
 MIB = 1 << 20
-StatusT = TypeVar("StatusT", NodeStatus, LocalClusterSnapshot)
+StatusT = TypeVar("StatusT", NodeStatus, "LocalClusterSnapshot")
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,19 @@ def _format_job_cells(job: JobStatusRow) -> tuple[str, ...]:
     cpu = DASH if job.cpu_s is None else f"{job.cpu_s:.0f}"
     memory = DASH if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
     return job.id, job.status, job.progress or job.reason, cpu, memory
+
+
+def format_node_role(status: NodeStatus) -> str:
+    """Describe the role of a node in its cluster."""
+    parts = [f"role {status.role}"]
+    if status.leader_id is not None and status.role != "leader":
+        parts.append(f"leader {status.leader_id}")
+    if status.term is not None:
+        parts.append(f"term {status.term}")
+    parts += [f"epoch {status.epoch}", f"other nodes online: {status.alive_peer_count}"]
+    if status.cluster_id is not None:
+        parts.append(f"cluster {status.cluster_id}")
+    return one_line(", ".join(parts))
 
 
 LOOP_RENDERER = StatusRenderFunctions(render_status, summarize_game_configs, summary_s=60.0)

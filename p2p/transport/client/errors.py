@@ -1,4 +1,10 @@
-"""Errors of requests to a node: RingriftError -> NodeUnreachable, NodeRefusal.
+"""The errors of requests to a node, which are the same over its Unix socket and over TCP.
+
+    NodeUnreachable          no valid response has arrived
+      NodeNotRunningError    nothing is listening, so the request was not sent
+    RequestError             the node has responded with an error
+      InvalidRequestError    status 400; also an InvalidArgumentError
+      NodeRefusal            any other status
 
 The command-line tools choose their exit codes by these classes, so this module is kept quick to import.
 """
@@ -9,25 +15,44 @@ import ssl
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ringrift_core.errors import RingriftError
+from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 # The whole message for an unknown path. Callers of all versions recognize another version by it, so it never changes.
 NO_PATH = "there is no such path"
 NOT_YET_VALID, HAS_EXPIRED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 
+Details = tuple[str, ...] | Mapping[str, str | float]
+
 
 class NodeUnreachable(RingriftError):  # noqa: N818 - an expected condition, which callers handle
     """No node responds at an address: nothing does, or another program; the message names the address."""
 
 
-class NodeRefusal(RingriftError):  # noqa: N818
-    """The node responded with an error; the message is the node's own."""
+class NodeNotRunningError(NodeUnreachable):
+    """No node is running in the data folder, or nothing is listening at the address."""
 
-    def __init__(self, message: str, status: int, code: str = "") -> None:
+
+class RequestError(RingriftError):
+    """The request is invalid or conflicts with the current state; `status` is the HTTP status of the response."""
+
+    def __init__(self, message: str, status: int = 400, details: Details = (), *, code: str = "") -> None:
+        """`code` names the error for programs. If it is empty, a server sends the default code of the status."""
         super().__init__(message)
         self.status = status
+        self.details = details
         self.code = code
+
+
+class InvalidRequestError(RequestError, InvalidArgumentError):
+    """The node has rejected a request as invalid. The message is the node's own."""
+
+
+class NodeRefusal(RequestError):  # noqa: N818
+    """The node has refused a request. The message is the node's own."""
+
+    def __init__(self, message: str, status: int, code: str = "") -> None:
+        super().__init__(message, status, code=code)
 
 
 class ErrorBody(NamedTuple):

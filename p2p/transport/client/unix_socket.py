@@ -1,26 +1,91 @@
-"""Sends requests to the node that runs in a data folder, through its Unix socket."""
+"""SocketClient: calls the node that runs in a data folder, through its Unix socket."""
 
-import asyncio
 import json
 import socket
-from contextlib import suppress
-from http.client import HTTPConnection, HTTPException
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 
-from p2p.auth.token_credentials import ADMIN_VARIABLE
-from p2p.transport.client.blocking_http import RequestBody, read_response_body, send_and_open_response
-from p2p.transport.client.errors import parse_error_body
+from p2p.transport.client.blocking_http import RequestBody, send_and_open_response
+from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal, NodeUnreachable
+from p2p.transport.client.node_client import TIMEOUT_S, TOKEN, NodeClient
 from p2p.transport.socket_path import read_socket_record
 from ringrift_core.config.environment import copy_environment, read_secret
 from ringrift_core.errors import RingriftError
 
-TIMEOUT_S = 15.0
-# error codes for commands that need the user's token; nothing was done
+# After these error codes nothing was done, and the request may succeed with the user's token.
 NEEDS_TOKEN_CODES = {"not_leader", "no_credential"}
 
 
-class NodeNotRunningError(RingriftError):
-    """No node is running in the data folder."""
+@dataclass(frozen=True)
+class SocketClient(NodeClient):
+    """A client for the node in a data folder. Whoever can open its socket is an admin of that node."""
+
+    data_dir: Path
+    token: str | None = field(default=None, repr=False)
+    timeout_s: float = TIMEOUT_S
+    monotonic: Callable[[], float] = field(default=time.monotonic, repr=False)
+    on_connect: Callable[[socket.socket], None] = field(default=lambda _socket: None, repr=False)
+
+    @property
+    def label(self) -> str:
+        """What messages call the node."""
+        return f"the node in {self.data_dir}"
+
+    def request(self, method: str, path: str, body: RequestBody = None, *, ok_statuses: tuple[int, ...] = ()) -> bytes:
+        """Send a request, as `NodeClient.request` does.
+
+        The node may lack the admin token that its leader demands. The request is then repeated with the user's token.
+        """
+        if path == "/health":  # a failing node still describes its health
+            ok_statuses = (*ok_statuses, HTTPStatus.SERVICE_UNAVAILABLE)
+        try:
+            return super().request(method, path, body, ok_statuses=ok_statuses)
+        except NodeRefusal as refusal:
+            if self.token is not None or refusal.code not in NEEDS_TOKEN_CODES:
+                raise
+            token = read_secret(TOKEN, copy_environment())
+            if token is None:
+                raise
+        return replace(self, token=token).request(method, path, body, ok_statuses=ok_statuses)
+
+    @contextmanager
+    def _open_response(
+        self, method: str, path: str, timeout_s: float, body: RequestBody, headers: Mapping[str, str]
+    ) -> Iterator[HTTPResponse]:
+        with socket.socket(socket.AF_UNIX) as unix_socket:
+            unix_socket.settimeout(timeout_s)
+            pid = self._connect(unix_socket)
+            connection = HTTPConnection("node")
+            connection.sock = unix_socket
+            try:
+                self.on_connect(unix_socket)
+                with send_and_open_response(connection, method, path, body, headers) as response:
+                    yield response
+            except TimeoutError:
+                message = f"{self.label} (process {pid}) has not responded within {timeout_s:g} s"
+                raise NodeUnreachable(message) from None
+            except (HTTPException, OSError) as error:
+                raise NodeUnreachable(f"{self.label} closed the connection: {error}") from error
+
+    def _connect(self, unix_socket: socket.socket) -> int:
+        """Connect to the node and return its process id. Raises NodeNotRunningError if nothing is listening."""
+        folder = self.data_dir.absolute()
+        message = f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
+        record = read_socket_record(self.data_dir)
+        if record is None:
+            raise NodeNotRunningError(message)
+        try:
+            unix_socket.connect(record.socket)
+        except PermissionError:
+            raise NodeNotRunningError(f"no permission to reach {self.label}: run this as the node's user") from None
+        except OSError:
+            raise NodeNotRunningError(message) from None
+        return record.pid
 
 
 async def request_json(
@@ -28,86 +93,46 @@ async def request_json(
 ) -> dict[str, object]:
     """Send a request to the node in a data folder and return its response, a JSON object.
 
-    NodeNotRunningError if no node is running, RequestError with its message if it refuses, RingriftError if no valid
-    response arrives.
+    Raises NodeNotRunningError if no node is running, RequestError with the node's message if it refuses, and
+    NodeUnreachable if no valid response arrives.
     """
-    connection = _UnixHttpConnection(data_dir, timeout_s)
+    import asyncio  # noqa: PLC0415 - commands start faster without it
+
+    sockets: list[socket.socket] = []
+    is_abandoned = False
+
+    def track_socket(unix_socket: socket.socket) -> None:
+        sockets.append(unix_socket)
+        if is_abandoned:
+            raise ConnectionAbortedError
+
+    client = SocketClient(data_dir, timeout_s=timeout_s, on_connect=track_socket)
     try:
-        found = json.loads(await asyncio.to_thread(_send_request, connection, method, path, body))
-    except ValueError:
-        found = None
+        response: dict[str, object] = json.loads(await asyncio.to_thread(client.request, method, path, body))
     finally:
-        connection.abort()  # if this task is cancelled, nothing waits for the thread
-    if not isinstance(found, dict):
-        raise RingriftError(f"the node in {data_dir} sent a response that this version does not understand; restart it")
-    return found
+        # If this task was cancelled, its thread must neither send the request nor keep waiting for the response.
+        is_abandoned = True
+        for unix_socket in sockets:
+            with suppress(OSError):  # it is closed already
+                unix_socket.shutdown(socket.SHUT_RDWR)
+    return response
+
+
+def is_node_running(data_dir: Path) -> bool:
+    """Whether a node is running in a folder. Raises RingriftError if one is, but does not respond."""
+    try:
+        SocketClient(data_dir).request("GET", "/health")
+    except NodeNotRunningError:
+        return False
+    except NodeRefusal:
+        pass  # only a running node can refuse
+    except NodeUnreachable as error:
+        raise RingriftError(str(error)) from error
+    return True
 
 
 def fetch_blocking(
     data_dir: Path, method: str, path: str, body: RequestBody = None, *, timeout_s: float = TIMEOUT_S
 ) -> bytes:
-    """Send a request, wait, and return the body of the response; errors as `request_json`."""
-    return _send_request(_UnixHttpConnection(data_dir, timeout_s), method, path, body)
-
-
-class _UnixHttpConnection(HTTPConnection):
-    def __init__(self, data_dir: Path, timeout_s: float) -> None:
-        super().__init__("node", timeout=timeout_s)
-        self.data_dir = data_dir
-        self.timeout_s = timeout_s
-        self.pid = 0
-
-    def connect(self) -> None:
-        """Connect to the Unix socket; NodeNotRunningError if nobody listens there."""
-        record = read_socket_record(self.data_dir)
-        if record is None:
-            raise NodeNotRunningError(f"no node is running in {self.data_dir}")
-        self.pid = record.pid
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout_s)
-        try:
-            self.sock.connect(record.socket)
-        except PermissionError:
-            raise NodeNotRunningError(
-                f"no permission to reach the node in {self.data_dir}: run this as the node's user"
-            ) from None
-        except OSError:
-            raise NodeNotRunningError(f"no node is running in {self.data_dir}") from None
-
-    def abort(self) -> None:
-        """Close the connection permanently, so that a thread stops waiting for the response."""
-        self.auto_open = 0
-        with suppress(OSError, AttributeError):  # it has ended already
-            self.sock.shutdown(socket.SHUT_RDWR)
-
-
-def _send_request(
-    connection: _UnixHttpConnection, method: str, path: str, body: RequestBody, token: str | None = None
-) -> bytes:
-    """Send a request and return the body of the response.
-
-    Every client of the socket is an admin of this node. A command for the leader may need an admin token that the node
-    does not have: then the command is sent again with the user's token from RINGRIFT_ADMIN_TOKEN.
-    """
-    node = f"the node in {connection.data_dir}"
-    timeout_s = connection.timeout_s
-    headers = {} if token is None else {"Authorization": f"Bearer {token}"}
-    try:
-        with send_and_open_response(connection, method, path, body, headers) as response:
-            status, content = response.status, read_response_body(response, node, timeout_s)
-    except TimeoutError:
-        raise RingriftError(f"{node} (process {connection.pid}) has not responded within {timeout_s:g} s") from None
-    except (HTTPException, OSError) as error:
-        raise RingriftError(f"{node} closed the connection: {error}") from error
-    if status < 400 or path == "/health":
-        return content
-    error_body = parse_error_body(content)
-    if token is None and error_body is not None and error_body.code in NEEDS_TOKEN_CODES:
-        token = read_secret(ADMIN_VARIABLE, copy_environment())
-        if token is not None:
-            return _send_request(connection, method, path, body, token)
-    from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415 - loads aiohttp, which commands do without
-
-    if error_body is None:
-        raise RequestError(f"the node refused the request with status {status}", status)
-    raise RequestError(error_body.text, status, code=error_body.code)
+    """Send one request to the node in a data folder, and return the body of the response."""
+    return SocketClient(data_dir, timeout_s=timeout_s).request(method, path, body)

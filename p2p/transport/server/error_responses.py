@@ -13,6 +13,8 @@ from pydantic import BaseModel, ValidationError
 
 from managers.state.ports import BusyError
 from managers.state.schema import NotFinalizedError
+from p2p.transport.client.errors import Details
+from p2p.transport.client.errors import RequestError as RequestError  # noqa: PLC0414 - for handlers
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.errors import InvariantError, RingriftError, RulesError, StorageError
 
@@ -25,21 +27,9 @@ CODES = {
 }  # fmt: skip
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-Details = tuple[str, ...] | Mapping[str, str | float]
 Model = TypeVar("Model", bound=BaseModel)
 
 logger = logging.getLogger(__name__)
-
-
-class RequestError(RingriftError):
-    """The request is invalid or conflicts with the current state; `status` is the HTTP status of the response."""
-
-    def __init__(self, message: str, status: int = 400, details: Details = (), *, code: str = "") -> None:
-        """Create the error. `code` names it for programs, and defaults to the status's entry in CODES."""
-        super().__init__(message)
-        self.status = status
-        self.details = details
-        self.code = code
 
 
 def error_response(status: int, message: str, details: Details = (), code: str = "") -> web.Response:

@@ -32,8 +32,7 @@ from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient
 from p2p.node import manual_promotion, promote_command
 from p2p.node.promote_command import load_promote_settings
-from p2p.transport.client.errors import NodeUnreachable
-from p2p.transport.client.unix_socket import NodeNotRunningError
+from p2p.transport.client.errors import NodeNotRunningError, NodeUnreachable
 from p2p.transport.server.error_responses import RequestError, error_middleware
 from p2p.transport.socket_path import make_socket_path, write_socket_record
 from ringrift_core.config.node_section import NodeSettings

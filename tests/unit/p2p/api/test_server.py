@@ -17,7 +17,8 @@ import pytest
 
 from p2p.api.server import serve_on_listeners
 from p2p.transport import socket_path
-from p2p.transport.client.unix_socket import NodeNotRunningError, request_json
+from p2p.transport.client.errors import NodeNotRunningError
+from p2p.transport.client.unix_socket import request_json
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.socket_path import (
     RECORD,
