@@ -8,13 +8,14 @@ running event loop (tests use a loop with virtual time). Errors propagate to the
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 from weakref import WeakKeyDictionary
-
-import numpy as np
 
 from managers.runtime.service import Beat, Service
 from ringrift_core.errors import InvalidArgumentError
+
+if TYPE_CHECKING:  # commands import this package, and start faster without numpy
+    import numpy as np
 
 _ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()  # where each grid begins
 
@@ -25,7 +26,7 @@ async def every(
     *,
     timeout_s: float,
     jitter: float = 0.0,
-    rng: np.random.Generator | None = None,
+    rng: "np.random.Generator | None" = None,
     wake: asyncio.Event | None = None,
     min_interval_s: float = 0.0,
     beat: Callable[[], None] | None = None,

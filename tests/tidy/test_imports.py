@@ -8,6 +8,7 @@ import pytest
 from ringrift_core.game.rules.jit import is_kernel_linking_enabled
 
 HEAVY = ("torch", "numba", "scipy")
+SERVER = (*HEAVY, "numpy", "aiohttp", "cryptography", "managers.state.cluster_state", "p2p.node", "p2p.exchange")
 
 
 def loaded(module: str, names: tuple[str, ...]) -> set[str]:
@@ -27,9 +28,13 @@ def test_the_command_lines_load_no_library_before_they_know_what_is_asked():
     assert loaded("p2p.cli.node", names) == set()
 
 
-def test_commands_ask_a_node_without_the_library_of_its_server():
-    assert loaded("p2p.transport.client.unix_socket", ("aiohttp",)) == set()
-    assert loaded("p2p.client.node_http", ("aiohttp",)) == set()
+def test_the_client_its_records_and_their_views_load_none_of_the_server():
+    modules = (
+        "ringrift.cluster", "p2p.client.node_http", "p2p.api.schemas.responses", "p2p.api.schemas.nets",
+        "p2p.cli.views.status", "p2p.cli.views.settings", "p2p.cli.views.cluster_tables", "p2p.cli.views.job_detail",
+        "p2p.cli.views.events",
+    )  # fmt: skip
+    assert loaded(", ".join(modules), SERVER) == set()
 
 
 def test_a_gauntlet_does_not_load_all_of_scipys_statistics():
