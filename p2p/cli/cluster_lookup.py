@@ -54,6 +54,14 @@ class ClusterLookup:
             return parse_response(ModelsResponse, call_node(self.node, "/models")).models
         return list_model_rows(self._state, ModelRegistry(self._folder.models), tuple(self._state.learners))
 
+    @property
+    def games_with_champion(self) -> tuple[str, ...]:
+        """The games that have a champion, including those that are no longer trained."""
+        games = {net.game for net in self.nets if net.role == "champion"}
+        if self._status is not None:
+            games.update(self._status.get("champions", ()))
+        return tuple(sorted(games))
+
     @cached_property
     def schema(self) -> int:
         """The state schema; with a warning the oldest one, whose files every release reads, if it is unknown."""

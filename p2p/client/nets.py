@@ -51,6 +51,10 @@ class NetClient:
         """Add one of the nets that come with the node's release to the cluster."""
         return self._add_to_cluster({"game": game, "model_path": bundled, **_validate_label_fields(name, note)})
 
+    def add_node_file(self, model_path: str, game: str) -> ModelRow:
+        """Add a net that is in `models/` on the node to the cluster."""
+        return self._add_to_cluster({"game": game, "model_path": model_path})
+
     def upload_without_adding(self, path: Path, game: str | None = None) -> UploadStatus:
         """Copy a file to the node and have it validated there, without adding it to the cluster."""
         try:
@@ -133,7 +137,7 @@ class NetClient:
 
     def run_dry_gauntlet(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
         """Have the cluster play the gauntlet of a net that is on the node, and wait for it; nothing is promoted."""
-        net = self._add_to_cluster({"game": game, "model_path": model_path})
+        net = self.add_node_file(model_path, game)
         if net.role == "champion":
             reason = f"{net.sha256[:16]} is already champion"
             return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)

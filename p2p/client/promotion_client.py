@@ -75,7 +75,7 @@ class PromotionClient:
 
     def __init__(self, call_node: NodeCaller, *, is_local: bool = False) -> None:
         """With `is_local`, waiting ends as soon as the node has stopped. Other nodes get time to restart."""
-        self._is_local = is_local
+        self.is_local = is_local
         self._call_node = call_node
 
     async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
@@ -93,7 +93,7 @@ class PromotionClient:
                 ticket = await self._refresh_ticket(ticket) or await self._submit_promotion(request)
                 failures = 0
             except (NodeUnreachable, RequestError) as error:
-                if self._is_local and isinstance(error, NodeNotRunningError):
+                if self.is_local and isinstance(error, NodeNotRunningError):
                     raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
                 failures += 1
                 if failures >= FAILED_POLLS_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:
@@ -127,16 +127,6 @@ class PromotionClient:
         """Make a former champion champion again."""
         body = request.model_dump(exclude_none=True)
         return _parse_response(await self._call_node("POST", "/admin/rollback", body), RollbackResult)
-
-    async def games_with_champion(self) -> tuple[str, ...]:
-        """The configurations that have a champion, according to the node's status and its list of nets."""
-        played = (await self._call_node("GET", "/status")).get("champions")
-        rows = (await self._call_node("GET", "/models")).get("models")
-        found = set(played if isinstance(played, dict) else ())
-        for row in rows if isinstance(rows, list) else ():
-            if isinstance(row, dict) and row.get("role") == "champion":
-                found.add(str(row.get("game")))
-        return tuple(sorted(found))
 
     async def last_evaluation(self) -> PromotionResult | None:
         """The result of the latest gauntlet that was finished; None if there is none."""

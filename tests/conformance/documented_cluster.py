@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 
 from managers.promotion.records import PromotionRequest
-from p2p.node.manual_promotion import promote
+from p2p.cli.promotion.operations import promote
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet

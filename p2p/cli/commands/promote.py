@@ -74,8 +74,8 @@ def promote(
     from managers.promotion.records import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
     from p2p.cli.cluster_lookup import ClusterLookup
-    from p2p.cli.promotion_target import find_rollback_game, locate_model, resolve_rollback_target
-    from p2p.node import promote_command as command
+    from p2p.cli.promotion import command
+    from p2p.cli.promotion.target import find_rollback_game, locate_model, resolve_rollback_target
     from ringrift_core.game.config_key import ConfigKey
 
     path = model or candidate
@@ -86,7 +86,7 @@ def promote(
     cluster = ClusterLookup(NodeTarget(http, settings.node.data_dir), settings)
     _warn_unapplied_file(config, cluster.node, daemon=daemon)
     if rollback and game is None and (board_type is None or num_players is None):
-        key = find_rollback_game(cluster, settings, board_type, num_players)
+        key = find_rollback_game(cluster, board_type, num_players)
     if http is None:
         compile_kernels()
     with _resume_hint_on_interrupt():
@@ -94,7 +94,7 @@ def promote(
             code = command.run_promotion_daemon(settings, interval, http)
         elif path is None:
             target = RollbackRequest.from_target(key, resolve_rollback_target(cluster, to_version, key), reason)
-            code = command.roll_back(settings, target, as_json=as_json, http=http)
+            code = command.run_rollback_command(settings, target, as_json=as_json, http=http)
         else:
             model_path, key = locate_model(cluster, path, (game, board_type, num_players), dry_run=dry_run)
             request = PromotionRequest.from_key(key, model_path, gauntlet_games=games, force=force, reason=reason)
@@ -104,8 +104,8 @@ def promote(
 
 def _warn_unapplied_file(file: Path | None, target: NodeTarget, *, daemon: bool) -> None:
     """A running node promotes by its own settings; only the wait for the distribution is up to this command."""
+    from p2p.cli.promotion.command import DAEMON_CONFIG
     from p2p.cli.unapplied_settings import warn_if_node_runs
-    from p2p.node.promote_command import DAEMON_CONFIG
 
     if file is not None or (daemon and DAEMON_CONFIG.is_file()):
         warn_if_node_runs(file or DAEMON_CONFIG, target, applied={"promotion.distribution_timeout_seconds"})

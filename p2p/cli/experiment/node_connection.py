@@ -141,7 +141,7 @@ def connect_or_start_node(
 @contextmanager
 def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from managers.pipeline import EXPERIMENTS
-    from p2p.node.promote_command import load_promote_settings
+    from p2p.cli.promotion.command import load_promote_settings
     from p2p.node.running import run_embedded_node
 
     settings = load_promote_settings(None, data_dir, daemon=False)

@@ -14,7 +14,7 @@ from managers.promotion.net_importer import resolve_model_path
 from managers.state.schema import NotFinalizedError
 from p2p.api.public.play import HumanPlayApi
 from p2p.api.schemas.requests import SeatPlayerSpec
-from p2p.node.manual_promotion import resolve_model_argument
+from p2p.cli.promotion.target import resolve_model_argument
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.matches.match_file import fits_v1_format

@@ -2,8 +2,10 @@
 
 import asyncio
 import json
+import socket
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -27,11 +29,14 @@ from managers.state.state_machine import StateMachine
 from p2p.api.admin.champions import promote_rollback_handlers
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.server import build_route_defs
+from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.main import app
+from p2p.cli.promotion import command, daemon, dry_run, operations
+from p2p.cli.promotion.command import load_promote_settings
+from p2p.cli.target_node import NodeTarget
 from p2p.client import promotion_client as promotion_orders
+from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient
-from p2p.node import manual_promotion, promote_command
-from p2p.node.promote_command import load_promote_settings
 from p2p.transport.client.errors import NodeNotRunningError, NodeUnreachable
 from p2p.transport.server.error_responses import RequestError, error_middleware
 from p2p.transport.socket_path import make_socket_path, write_socket_record
@@ -116,9 +121,9 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
         asked.append(wish)
         return result
 
-    monkeypatch.setattr(promote_command, "promote", promote)
+    monkeypatch.setattr(command, "promote", promote)
     monkeypatch.setattr(
-        promote_command, "wait_for_champion_install", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
+        command, "wait_for_champion_install", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
     )
     arguments = ["--gauntlet", "--board-type", "hex8", "--num-players", "2", "--games", "50", "--sync-to-cluster"]
     found, output = run("--model", "models/my_model.pth", *arguments, "--data-dir", str(tmp_path))
@@ -137,7 +142,7 @@ def test_the_expert_is_a_file_here_and_a_name_elsewhere(monkeypatch, where):
         asked.append(Path(wish.model_path))
         return PROMOTED
 
-    monkeypatch.setattr(promote_command, "promote", promote)
+    monkeypatch.setattr(command, "promote", promote)
     assert run("--model", "Expert", "--game", GAME, *where)[0] == 0
     assert asked == [Path("expert") if where else expert_net_path(KEY)]
 
@@ -145,7 +150,7 @@ def test_the_expert_is_a_file_here_and_a_name_elsewhere(monkeypatch, where):
 @pytest.mark.parametrize(("passed", "code"), [(True, 0), (False, 1)])
 def test_a_dry_run_exits_as_the_promotion_would(monkeypatch, tmp_path, passed, code):
     result = REFUSED.model_copy(update={"dry_run": True, "passed": passed})
-    monkeypatch.setattr(promote_command, "dry_run_promotion", lambda *_: result)
+    monkeypatch.setattr(command, "dry_run_promotion", lambda *_: result)
     found, output = run("--gauntlet", "--model", "a.pth", "--dry-run", "--data-dir", str(tmp_path))
     assert found == code
     assert ("would be promoted" in output) == passed
@@ -162,7 +167,7 @@ def test_a_rollback_prints_the_versions(monkeypatch, tmp_path):
         asked.append(given)
         return result
 
-    monkeypatch.setattr(promote_command, "rollback", rollback)
+    monkeypatch.setattr(command, "rollback", rollback)
     game = ("--game", GAME, "--data-dir", str(tmp_path))
     found, output = run("--rollback", "--to-version", "1", "--reason", "weak", *game)
     assert (found, asked) == (0, [(RollbackRequest(model_id=GAME, to_version=1, reason="weak"), None)])
@@ -170,7 +175,7 @@ def test_a_rollback_prints_the_versions(monkeypatch, tmp_path):
     result = result.model_copy(update={"from_version": None})
     assert f"{B[:16]} is blocked, version 1 ({A[:16]}) is champion" in run("--rollback", *game)[1], "it has no number"
     refused = result.model_copy(update={"success": False, "failure_reason": "nobody before"})
-    monkeypatch.setattr(promote_command, "rollback", lambda *_: asyncio.sleep(0, refused))
+    monkeypatch.setattr(command, "rollback", lambda *_: asyncio.sleep(0, refused))
     assert run("--rollback", *game) == (1, "hex8_2p: not rolled back: nobody before")
 
 
@@ -209,8 +214,8 @@ def test_a_rollback_without_a_game_takes_the_only_champion_or_that_of_the_defaul
         asked.append(order.game)
         return RollbackResult(model_id=order.game, success=True)
 
-    monkeypatch.setattr(promote_command, "rollback", rollback)
-    monkeypatch.setattr(manual_promotion, "games_with_champions", lambda *_: asyncio.sleep(0, champions))
+    monkeypatch.setattr(command, "rollback", rollback)
+    monkeypatch.setattr(ClusterLookup, "games_with_champion", champions)
     done = CliRunner().invoke(app, ["promote", "--rollback", *words, "--data-dir", str(tmp_path)])
     assert asked == ([meant] if " " not in meant else [])
     assert " " not in meant or meant in str(done.exception)
@@ -220,7 +225,7 @@ def test_ctrl_c_is_said_with_its_exit_code(monkeypatch, tmp_path):
     async def interrupted(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(promote_command, "run_or_watch_promotions", interrupted)
+    monkeypatch.setattr(command, "run_or_watch_promotions", interrupted)
     code, output = run("--daemon", "--data-dir", str(tmp_path))
     assert (code, output.startswith("stopped")) == (130, True)
 
@@ -248,7 +253,7 @@ def test_the_daemon_has_a_settings_file_of_its_own(monkeypatch, tmp_path):
 def test_the_daemon_judges_the_game_that_is_named(named, games, monkeypatch, tmp_path):
     begun: list[Settings] = []
     monkeypatch.setattr(
-        promote_command, "run_or_watch_promotions", lambda settings, *_: asyncio.sleep(0, begun.append(settings))
+        command, "run_or_watch_promotions", lambda settings, *_: asyncio.sleep(0, begun.append(settings))
     )
     assert run("--daemon", "--data-dir", str(tmp_path), *named) == (0, "")
     assert [it.games for it in begun] == [games]
@@ -258,7 +263,7 @@ def test_the_daemon_judges_the_game_that_is_named(named, games, monkeypatch, tmp
 
 
 def promoted(root: Path, request: PromotionRequest, say: Callable[[str], None] = lambda _: None) -> PromotionResult:
-    return asyncio.run(manual_promotion.promote(settings(root), request, say))
+    return asyncio.run(operations.promote(settings(root), request, say))
 
 
 def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
@@ -268,7 +273,7 @@ def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
         result = promoted(root, wish(net.path, force=True, reason="a try"), said.append)
         assert (result.promoted, result.how) == (True, "manual")
         assert file_sha256(Path(str(result.canonical_path))) == net.sha256
-    back = asyncio.run(manual_promotion.rollback(settings(root), RollbackRequest(model_id=GAME, reason="weak")))
+    back = asyncio.run(operations.rollback(settings(root), RollbackRequest(model_id=GAME, reason="weak")))
     assert (back.success, back.from_version, back.to_version) == (True, 2, 1)
     assert file_sha256(Path(str(back.canonical_path))) == nets[0].sha256
     history = json.loads((root / "data" / "rollback_history.json").read_text())
@@ -305,7 +310,7 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 
     monkeypatch.setattr(gauntlet_job, "run_gauntlet", play)
     said: list[str] = []
-    result = manual_promotion.dry_run_promotion(settings(root), wish(nets[1].path, 60), said.append)
+    result = dry_run.dry_run_promotion(settings(root), wish(nets[1].path, 60), said.append)
     (spec,) = specs
     assert (spec.candidate, spec.champion) == (nets[1].path, root / "models" / "versions" / f"{nets[0].sha256}.pth")
     assert (spec.games, spec.qualify_games, spec.out) == (60, 0, root / "data" / "results" / GAME)
@@ -363,7 +368,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
     async def ask(pipeline: Pipeline) -> tuple[PromotionResult, ClusterState]:
         pipeline.node.installer.installed = {GAME: nets[0].sha256}
         request = wish(nets[0].path, force=True, reason="I know it")
-        result = await manual_promotion.promote(settings(tmp_path), request, said.append)
+        result = await operations.promote(settings(tmp_path), request, said.append)
         return result, pipeline.consensus.state
 
     result, state = beside_a_loop(tmp_path, ask)
@@ -374,7 +379,7 @@ def test_with_a_loop_the_request_goes_through_its_socket(tmp_path, nets, monkeyp
 
 def test_a_refusal_of_the_loop_is_told_in_its_words(tmp_path):
     async def ask(_pipeline: Pipeline) -> None:
-        await manual_promotion.rollback(settings(tmp_path), RollbackRequest(model_id=GAME, reason="weak"))
+        await operations.rollback(settings(tmp_path), RollbackRequest(model_id=GAME, reason="weak"))
 
     with pytest.raises(RequestError, match="hex8_2p has no champion"):
         beside_a_loop(tmp_path, ask)
@@ -390,7 +395,7 @@ def test_the_daemon_watches_a_loop_until_it_ends(tmp_path, monkeypatch):
             raise NodeNotRunningError("no loop") from None
 
     said: list[str] = []
-    asyncio.run(manual_promotion._watch_node_promotions(PromotionClient(answer), 0.0, said.append))
+    asyncio.run(daemon._watch_node_promotions(PromotionClient(answer, is_local=True), 0.0, said.append))
     assert [line for line in said if "too weak" in line] == [f"hex8_2p {B[:16]}: not promoted: too weak"]
     assert said[-1] == "the loop has stopped"
 
@@ -418,36 +423,40 @@ def a_node(answers: Iterable[tuple[tuple[str, ...], tuple[str, ...]]]) -> Promot
 def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypatch, tmp_path, patience_s, text):
     monkeypatch.setattr(promotion_orders, "POLL_S", 0)
     node = a_node([(("a",), ("b", "c", "d")), (("a", "b"), ("c", "d")), (("a", "b", "c"), ("d",))])
-    monkeypatch.setattr(manual_promotion, "make_promotion_client", lambda *_: node)
+    monkeypatch.setattr(operations, "find_running_node", lambda *_: asyncio.sleep(0, node))
     section = PromotionSettings.model_construct(distribution_timeout_seconds=patience_s)
     found = asyncio.run(
-        manual_promotion.wait_for_champion_install(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
+        operations.wait_for_champion_install(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
     )
     assert found == text
 
 
 def test_sync_to_cluster_without_a_cluster_or_champion_says_so(tmp_path, monkeypatch):
-    alone = asyncio.run(manual_promotion.wait_for_champion_install(settings(tmp_path), KEY, A))
+    alone = asyncio.run(operations.wait_for_champion_install(settings(tmp_path), KEY, A))
     assert alone == "no node is running here, so the net is only in this folder"
 
     async def ask(*_: object) -> dict[str, object]:
         raise RequestError("it is unknown", 409, code="conflict")
 
-    monkeypatch.setattr(manual_promotion, "make_promotion_client", lambda *_: PromotionClient(ask))
-    found = asyncio.run(manual_promotion.wait_for_champion_install(settings(tmp_path), KEY, A))
+    monkeypatch.setattr(operations, "find_running_node", lambda *_: asyncio.sleep(0, PromotionClient(ask)))
+    found = asyncio.run(operations.wait_for_champion_install(settings(tmp_path), KEY, A))
     assert found == f"nothing was distributed: {A[:16]} is not the champion of {GAME}"
 
 
 def test_champions_are_those_of_all_games_that_a_node_knows():
-    answers: dict[str, dict[str, object]] = {
-        "/status": {"champions": {"hex8_2p": {}}},
-        "/models": {"models": [{"game": "square8_2p", "role": "champion"}, {"game": "hex8_3p", "role": "candidate"}]},
-    }
+    cluster = ClusterLookup(NodeTarget())
+    nets = [SimpleNamespace(game="square8_2p", role="champion"), SimpleNamespace(game="hex8_3p", role="candidate")]
+    vars(cluster).update(_status={"champions": {"hex8_2p": {}}}, nets=nets)
+    assert cluster.games_with_champion == ("hex8_2p", "square8_2p")
 
-    async def ask(_method: str, path: str, _body: object = None) -> dict[str, object]:
-        return answers[path]
 
-    assert asyncio.run(PromotionClient(ask).games_with_champion()) == ("hex8_2p", "square8_2p")
+def test_a_remote_node_that_is_down_is_not_replaced_by_a_local_one(tmp_path):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        http = NodeHttp(f"http://127.0.0.1:{unused.getsockname()[1]}")
+        with pytest.raises(NodeNotRunningError):
+            asyncio.run(operations.rollback(settings(tmp_path), RollbackRequest(model_id=GAME), http))
+    assert not list(tmp_path.iterdir())
 
 
 def test_a_short_silence_while_a_leader_is_elected_ends_no_request(monkeypatch):
@@ -531,7 +540,7 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
     said: list[str] = []
 
     async def main() -> None:
-        task = asyncio.create_task(manual_promotion.run_or_watch_promotions(settings(tmp_path), 0.05, said.append))
+        task = asyncio.create_task(daemon.run_or_watch_promotions(settings(tmp_path), 0.05, said.append))
         async with asyncio.timeout(DEADLINE_S):
             while len(said) < 2 and not task.done():  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.01)
@@ -545,9 +554,7 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
 
 def test_a_net_without_a_named_game_is_promoted_in_its_own(monkeypatch, tmp_path):
     asked, key = [], ConfigKey.parse("square8_2p")
-    monkeypatch.setattr(
-        promote_command, "promote_net", lambda _settings, request, **_: asked.append(request.config_key) or 0
-    )
+    monkeypatch.setattr(command, "promote_net", lambda _settings, request, **_: asked.append(request.config_key) or 0)
     net = saved_net(tmp_path, 1, key=key).path
     assert CliRunner().invoke(app, ["promote", "--candidate", str(net), "--data-dir", str(tmp_path)]).exit_code == 0
     assert asked == [key]

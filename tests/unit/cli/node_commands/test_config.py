@@ -123,8 +123,7 @@ def test_rent_applies_or_names_all_of_a_file_and_keeps_the_rest(config, tmp_path
 
 
 def test_promote_names_the_settings_that_a_running_node_does_not_use(config, tmp_path, monkeypatch):
-    monkeypatch.setattr("p2p.node.promote_command.run_interruptible", asyncio.run)
-    monkeypatch.setattr("p2p.node.manual_promotion.run_interruptible", asyncio.run)  # threads cannot handle signals
+    monkeypatch.setattr("p2p.cli.promotion.command.run_interruptible", asyncio.run)  # threads cannot handle signals
     file = tmp_path / "gate.yaml"
     file.write_text("promotion: {heuristic_win_rate: 0.99, auto_promote: true}")
 

@@ -1,20 +1,25 @@
 """Finds the net and the game that the options of `ringrift promote` mean."""
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+
+import typer
 
 from managers.promotion.net_importer import model_path_for_digest, require_readable_net
 from managers.promotion.net_resolver import DIGEST_PREFIX, UnknownNetError, bundled_net_name
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.shared_options import resolve_game
 from p2p.client.nets import NetClient
-from p2p.node import manual_promotion
-from p2p.node.promote_command import choose_rollback_game, read_net_config_key
+from p2p.client.node_http import NodeHttp
 from ringrift_core.commands.progress_line import progress_display
-from ringrift_core.config.schema import Settings
-from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.formats.checkpoint_metadata import parse_description, parse_zip_comment
+from ringrift_core.players.names import EXPERTS, expert_net_path, normalize_player_name
+from ringrift_core.registry.model_files import SIZE_MAX
+from ringrift_core.storage import read_bounded
 
 GameOptions = tuple[str | None, str | None, int | None]  # --game, --board-type and --num-players
 
@@ -27,7 +32,7 @@ def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dr
     http = cluster.node.http
     if bundled_net_name((), str(path)) and (http is not None or bundled_net_name(cluster.nets, str(path))):
         key = cluster.choose_game(*options)
-        path = manual_promotion.resolve_model_argument(path, key, http)
+        path = resolve_model_argument(path, key, http)
     elif http is None:
         path, key = _locate_in_folder(cluster, path, options)
     else:
@@ -37,11 +42,9 @@ def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dr
     return path, key
 
 
-def find_rollback_game(
-    cluster: ClusterLookup, settings: Settings, board_type: str | None, num_players: int | None
-) -> ConfigKey:
+def find_rollback_game(cluster: ClusterLookup, board_type: str | None, num_players: int | None) -> ConfigKey:
     """The game with a champion that fits the options; of several, the one that the cluster trains."""
-    champions = manual_promotion.run_interruptible(manual_promotion.games_with_champions(settings, cluster.node.http))
+    champions = cluster.games_with_champion
     default = resolve_game(None, board_type, num_players)
     if len(champions) > 1 and len(cluster.games) == 1:
         default = str(cluster.choose_game(None, board_type, num_players))
@@ -94,3 +97,46 @@ def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOpti
             "`ringrift-p2p models` lists its nets"
         )
     return Path(model_path_for_digest(net.sha256)), ConfigKey.parse(net.game)
+
+
+def resolve_model_argument(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
+    """Return the path that --model means. A bundled net stays a name for a remote node, which has its own file."""
+    name = normalize_player_name(str(path))
+    if name not in EXPERTS:
+        return path
+    return expert_net_path(key, name) if http is None else Path(name)
+
+
+def choose_rollback_game(
+    champions: Sequence[str], board_type: str | None, num_players: int | None, default: ConfigKey
+) -> ConfigKey:
+    """The game with a champion that matches the options, of several the default one.
+
+    PreconditionError if there is none; InvalidArgumentError if the choice is ambiguous.
+    """
+    keys = [ConfigKey.parse(name) for name in champions]
+    fits = [it for it in keys if board_type in {None, it.board_type} and num_players in {None, it.players}]
+    if len(fits) == 1:
+        return fits[0]
+    if default in fits:
+        typer.echo(f"note: several games have champions; rolling back {default} (--game chooses another)", err=True)
+        return default
+    if fits:
+        names = [str(it) for it in fits]
+        raise InvalidArgumentError(
+            f"{', '.join(names)} have champions; choose which one to roll back, for example --game {names[0]}"
+        )
+    text = f"only {', '.join(champions)} have one" if champions else "no game has one"
+    raise PreconditionError(f"no champion to roll back: {text}")
+
+
+def read_net_config_key(path: Path, default: ConfigKey) -> ConfigKey:
+    """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
+    with suppress(RingriftError):
+        header = parse_zip_comment(read_bounded(path, SIZE_MAX))
+        if header is not None:
+            return parse_description(path, header).key
+        from ringrift_core.nn.formats.checkpoint import load_checkpoint  # torch takes seconds to import
+
+        return load_checkpoint(path).net.key
+    return default
