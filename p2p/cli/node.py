@@ -1,8 +1,5 @@
 """`ringrift-p2p`: runs a node, or a cluster of them on this machine, and queries running nodes."""
 
-import gc
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NoReturn
 
@@ -25,7 +22,14 @@ from p2p.cli.node_commands.status import probe, status
 from p2p.cli.node_commands.tokens import tokens
 from p2p.cli.node_commands.up import up
 from p2p.cli.node_commands.voters import voters
-from p2p.cli.shared_options import GameListOption, NodeConfOption, ProfileOption, SetOption, VersionOption
+from p2p.cli.shared_options import (
+    GameListOption,
+    NodeConfOption,
+    ProfileOption,
+    SetOption,
+    VersionOption,
+    pause_gc_for_imports,
+)
 
 if TYPE_CHECKING:
     from ringrift_core.config.readers.strict_yaml import Plain
@@ -121,17 +125,6 @@ def ringrift_p2p(
 def main() -> NoReturn:
     """Run a command; an expected error becomes one line on standard error, and an exit code."""
     run_and_exit(app)
-
-
-@contextmanager
-def pause_gc_for_imports() -> Iterator[None]:
-    """Speed up large imports: modules are never garbage, and scanning them takes a sixth of the import time."""
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.freeze()
-        gc.enable()
 
 
 def _path_to_str(path: Path | None) -> str | None:

@@ -98,6 +98,8 @@ class InProcessNodeHttp(SocketClient):
 
     def request(self, method: str, path: str, body: RequestBody = None, *, ok_statuses: tuple[int, ...] = ()) -> bytes:
         """Send a request. Raises PreconditionError on the node's own thread, which must not wait for itself."""
+        if get_in_process_node() is None:
+            raise NodeNotRunningError("the node in this process has stopped")
         if node_on_this_thread() is not None:
             raise PreconditionError(
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"

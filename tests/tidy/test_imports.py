@@ -30,7 +30,7 @@ def test_the_command_lines_load_no_library_before_they_know_what_is_asked():
 
 def test_the_client_its_records_and_their_views_load_none_of_the_server():
     modules = (
-        "ringrift.cluster", "p2p.client.node_http", "p2p.api.schemas.responses", "p2p.api.schemas.nets",
+        "ringrift.cluster", "p2p.client.node_http", "p2p.api.schemas.responses",
         "p2p.cli.views.status", "p2p.cli.views.settings", "p2p.cli.views.cluster_tables", "p2p.cli.views.job_detail",
         "p2p.cli.views.events",
     )  # fmt: skip

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from p2p.cli.command_groups import OptionalArgumentGroup
+from p2p.cli.shared_options import pause_gc_for_imports
 from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
@@ -198,7 +199,8 @@ for action, summary in GAME_COMMANDS.items():
 
 def _parse_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
-    from ringrift_core.config.settings_patch import reject_per_node_key
+    with pause_gc_for_imports():
+        from ringrift_core.config.settings_patch import reject_per_node_key
 
     if len(assignments) == 2 and "=" not in "".join(assignments):
         assignments = ["=".join(assignments)]

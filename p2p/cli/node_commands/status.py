@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
+from p2p.cli.shared_options import pause_gc_for_imports
 from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
@@ -34,11 +35,12 @@ def status(
     if watch:
         watch_status(node, render_node_status, WATCH_S, as_json=as_json)
         return
-    content = call_node(node, "/status")
-    if as_json:
-        typer.echo(content)
-    else:
-        make_console().print(render_node_status(content))
+    with pause_gc_for_imports():
+        content = call_node(node, "/status")
+        if as_json:
+            typer.echo(content)
+        else:
+            make_console().print(render_node_status(content))
 
 
 def render_node_status(content: bytes) -> "RenderableType":

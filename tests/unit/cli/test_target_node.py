@@ -1,5 +1,6 @@
 """Which node is asked, and what is said when none answers or it refuses."""
 
+import socket
 from pathlib import Path
 
 import pytest
@@ -7,7 +8,8 @@ import pytest
 from p2p.cli.target_node import NodeTarget, call_node, resolve_node_target
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NO_PATH, NodeUnreachable
-from p2p.transport.socket_path import socket_file_name, write_socket_record
+from p2p.transport.client.unix_socket import SocketClient
+from p2p.transport.socket_path import make_socket_path, socket_file_name, write_socket_record
 from ringrift_core.config.environment import DEFAULT_URL, ConfigError
 from ringrift_core.errors import RingriftError
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
@@ -100,3 +102,18 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
             call_node(resolve_node_target(node.url, None, {}), "/d?x=1")
         with pytest.raises(RingriftError, match="has no route /status/d: remove /status from its URL"):
             call_node(resolve_node_target(f"{node.url}/status", None, {}), "/d?x=1")
+
+
+def test_a_hung_node_is_unreachable_for_scripts_but_not_stopped_for_commands(tmp_path, monkeypatch):
+    client = SocketClient(tmp_path, timeout_s=0.01)
+    monkeypatch.setattr(NodeTarget, "client", client)
+    path = make_socket_path(tmp_path)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(path))
+        listener.listen()
+        write_socket_record(tmp_path, path)
+        with pytest.raises(NodeUnreachable, match="has not responded"):
+            client.request("GET", "/status")
+        with pytest.raises(RingriftError, match="has not responded") as raised:
+            call_node(NodeTarget(data_dir=tmp_path), "/status")
+    assert not isinstance(raised.value, NodeUnreachable)

@@ -42,7 +42,7 @@ def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
 
 
 def test_a_node_that_has_ended_is_not_spoken_to():
-    first: Any = SimpleNamespace(router=object())
+    first: Any = SimpleNamespace(router=object(), node=SimpleNamespace(folder=SimpleNamespace(root=Path("node"))))
     second: Any = SimpleNamespace(router=object())
     attach(first)
     attach(second)

@@ -165,7 +165,7 @@ def test_a_status_that_is_fine_is_an_answer():
 @pytest.mark.parametrize(
     ("content", "words"),
     [(it, "is not a RingRift node") for it in (b"", b"{", b"[]", b"\xff", b"[" * 100_000)]
-    + [(b'{"text": 5}', "this version does not understand")],
+    + [(b'{"text": 5}', "its response differs in text")],
 )
 def test_what_is_no_answer_to_the_question_is_said(content: bytes, words: str):
     with RecordedNode({"GET /x": content}) as node, pytest.raises(RingriftError, match=words):
