@@ -27,13 +27,13 @@ class Cluster:
         self.experiments = ExperimentClient(self._client.request)
 
     def status(self) -> NodeStatus:
-        """The nodes, jobs and champions (docs/formats/status.md)."""
+        """Return the nodes, jobs and champions (docs/formats/status.md)."""
         return self._client.get("/status", NodeStatus)
 
     def export_games(self, game: str) -> Path:
         """Collect the replay window from all machines in a folder on this node, and return that folder.
 
-        It replaces the previous export. Warns if shards are missing; StorageError if all are.
+        It replaces the previous export. Warns if shards are missing. Raises StorageError if all are.
         """
         key = ConfigKey.parse_typed(game)
         body = {"board_type": key.board_type, "num_players": key.players}

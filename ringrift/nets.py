@@ -31,12 +31,15 @@ class Prediction:
 
 
 def new_net(game: str, size: str = "nano") -> Net:
-    """A net with random weights; `size` is a name or BLOCKSxCHANNELS."""
+    """Create a net with random weights. `size` is a name or BLOCKSxCHANNELS."""
     return Net(ConfigKey.parse_typed(game), normalize_keyword(size), NET_VERSION)
 
 
 def load_net(path: str | Path, game: str | None = None) -> Net:
-    """The net in a checkpoint, or "expert" or "expert-vN"; StorageError if it is invalid or for another game."""
+    """Load a checkpoint, or the bundled net "expert" or "expert-vN".
+
+    Raises StorageError if the net is invalid or for another game.
+    """
     key = None if game is None else ConfigKey.parse_typed(game)
     if isinstance(path, str) and path in EXPERTS:
         if key is None:
@@ -52,8 +55,12 @@ def save_net(net: Net, path: str | Path) -> str:
 
 
 def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
-    """The argument for `net(...)`, on the net's device; InvalidArgumentError for positions of another game."""
-    board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
+    """Encode positions as the argument for `net(...)`, on the net's device.
+
+    Raises InvalidArgumentError for positions of another game.
+    """
+    board = Board.of(net.key.board_type)
+    states = positions.states.copy()  # kernels take writable arrays only
     if states.shape[1] != state_length(board, net.key.players):
         raise InvalidArgumentError(f"this net plays {net.key}, but the positions are from another game")
     legal = positions.legal if isinstance(positions, Samples) else positions.legal()
@@ -64,10 +71,11 @@ def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
 
 
 def evaluate(net: Net, position: Game) -> Prediction:
-    """The net's policy and win probabilities; RulesError if the game is over."""
+    """Return the net's policy and win probabilities. Raises RulesError if the game is over."""
     if position.over:
         raise RulesError("the game is over, so there is nothing to evaluate")
     with torch.no_grad():
         outputs = net(encode(net, GameBatch.of(position)))
     policy = dict(zip(position.legal_decisions(), outputs.logits.softmax(0).tolist(), strict=True))
-    return Prediction(policy, outputs.win[0].softmax(0).roll(position.player - 1).tolist())
+    win_by_seat = outputs.win[0].softmax(0).roll(position.player - 1)  # the net lists the player to move first
+    return Prediction(policy, win_by_seat.tolist())

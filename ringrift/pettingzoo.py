@@ -29,12 +29,12 @@ Observation = dict[str, npt.NDArray[Any]]
 
 
 def env(game: str = "hex8_2p", render_mode: str | None = None) -> AECEnv[str, Observation, int | None]:
-    """The environment of a game, wrapped so that calls before `reset` raise an error."""
+    """Return the environment of a game, wrapped so that calls before `reset` raise an error."""
     return _CopyableWrapper(RingRiftEnv(game, render_mode))
 
 
 class _CopyableWrapper(OrderEnforcingWrapper[str, Observation, int | None]):
-    """A shallow copy of PettingZoo's wrapper would share the game with the original."""
+    """A wrapper whose copies are independent. A shallow copy of PettingZoo's own wrapper would share the game."""
 
     def __copy__(self) -> Self:
         return deepcopy(self)
@@ -60,6 +60,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None]):
         self._encoder = PositionEncoder(board, version=1)  # the raw fields only
         self._x, self._y = (np.array(board.cells) - np.min(board.cells)).T
         self._shape = (int(self._x.max()) + 1, int(self._y.max()) + 1, len(PLANES))
+
         self.possible_agents = [f"player_{number}" for number in range(self.game.variant.players)]
         self.action_spaces: dict[str, spaces.Space[Any]] = {
             agent: spaces.Discrete(board.actions.size) for agent in self.possible_agents
@@ -73,15 +74,18 @@ class RingRiftEnv(AECEnv[str, Observation, int | None]):
         }
 
     def __copy__(self) -> Self:
-        """An independent environment in the same state."""
+        """Return an independent environment in the same state."""
         return deepcopy(self)
 
     def observation_space(self, agent: str) -> spaces.Space[Any]:
-        """`observation` is [x, y, PLANES], and zero off the board; `action_mask` is 1 for each legal action."""
+        """Return the space of an agent's observations.
+
+        `observation` is [x, y, PLANES], and zero off the board. `action_mask` is 1 for each legal action.
+        """
         return self.observation_spaces[agent]
 
     def action_space(self, agent: str) -> spaces.Space[Any]:
-        """The action ids of the board (docs/formats/actions.md)."""
+        """Return the action ids of the board (docs/formats/actions.md)."""
         return self.action_spaces[agent]
 
     def reset(self, seed: int | None = None, options: dict[str, Any] | None = None) -> None:  # noqa: ARG002
@@ -111,17 +115,21 @@ class RingRiftEnv(AECEnv[str, Observation, int | None]):
             self._accumulate_rewards()
 
     def observe(self, agent: str) -> Observation:
-        """The position; the mask is empty unless this agent is to move."""
+        """Return the position as an agent sees it. The mask is empty unless that agent is to move."""
         game = self.game
         players = len(self.possible_agents)
         # Unlike GameBatch.observe, the encoder starts no threads, so vector environments can fork this process.
         no_actions = RaggedIds(np.zeros(0, np.uint16), np.zeros(2, np.int64))
         fields = self._encoder.encode(Positions(game.board, players, game.row[None], np.zeros(1, np.int64), no_actions))
-        seat = game.agent_of_seat.index(self.possible_agents.index(agent) + 1) + 1
+        agent_number = self.possible_agents.index(agent) + 1
+        seat = game.agent_of_seat.index(agent_number) + 1
+
+        # Each cell gets its own fields, then the global fields, `observer` and `on_board`.
         planes = np.zeros(self._shape, np.int16)
         split = len(GameBatch.CELL_FIELDS)
         planes[self._x, self._y, :split] = fields["cells"][0].T
         planes[self._x, self._y, split:] = [*fields["globals"][0], (seat - game.player) % players, 1]
+
         mask = np.zeros(game.board.actions.size, np.int8)
         if seat == game.player:
             mask[game.legal_decisions()] = 1
@@ -139,6 +147,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None]):
 
     def _advance_to_choice(self) -> None:
         self.game.advance()
-        self.agent_selection = self.possible_agents[self.game.agent_of_seat[self.game.player - 1] - 1]
+        agent_number = self.game.agent_of_seat[self.game.player - 1]
+        self.agent_selection = self.possible_agents[agent_number - 1]
         if self.render_mode == "human":
             self.render()

@@ -15,12 +15,12 @@ from ringrift_core.players.factory import build_player
 
 
 def load_player(name: str | Path, game: str, *, seed: int = 0) -> Player:
-    """The player with a name as on the command line, such as "heuristic", "expert:64" or "my_net.pth:2s"."""
+    """Create a player from its name on the command line, such as "heuristic", "expert:64" or "my_net.pth:2s"."""
     return build_player(str(name), ConfigKey.parse_typed(game), np.random.default_rng(seed))
 
 
 def choose_action(player: Player, position: Game) -> int:
-    """The id of the player's next decision, for `Game.decide`; RulesError if the game is over."""
+    """Return the id of the player's next decision, for `Game.decide`. Raises RulesError if the game is over."""
     legal = position.legal_decisions()
     if not legal:
         raise RulesError("the game is over, so there is no action to choose")
@@ -32,7 +32,7 @@ def choose_action(player: Player, position: Game) -> int:
 def play_match(
     players: Sequence[Player | str | Path], game: str, *, games: int = 100, seed: int = 1
 ) -> runner.MatchResult:
-    """Play from the opening book, with every player in every seat; `games` is rounded up to full rotations.
+    """Play from the opening book, with every player in every seat. `games` is rounded up to full rotations.
 
     `players` are names or objects. The last one fills the remaining seats.
     """
@@ -41,9 +41,11 @@ def play_match(
         raise InvalidArgumentError('a match needs a list of at least two players, such as ["heuristic", "random"]')
     if games < 1:
         raise InvalidArgumentError("a match needs at least one game")
+
     seats = [
         build_player(str(player), key, rng) if isinstance(player, str | Path) else player
         for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)
     ]
     openings, _ = choose_openings(key, games, seed)
-    return runner.play_match(key, seats + seats[-1:] * (key.players - len(seats)), openings)
+    seats += seats[-1:] * (key.players - len(seats))
+    return runner.play_match(key, seats, openings)

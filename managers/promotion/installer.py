@@ -26,10 +26,10 @@ from ringrift_core.registry.model_files import file_sha256, write_verified
 from ringrift_core.serving.ratings_file import RATINGS_FILE, encode_ratings
 from ringrift_core.storage import UnreadableError
 
-INSTALL_S = 10.0  # for a champion's net that this node has
+INSTALL_S = 10.0  # how long callers wait for the installation of a net that this node has
 INSTALL_CHECK_S = 0.1
-REINSTALL_AFTER_S = 900.0  # before an unexpected canonical file is replaced
-REMEDIES = {  # by reason; the others (Awaited, Installed, Repaired) are informational
+REINSTALL_AFTER_S = 900.0  # an unexpected canonical file is replaced after this time
+REMEDIES = {  # by the reason of a condition; Awaited, Installed and Repaired need no remedy
     "Missing": "start a node that has the net, or restore it from a backup",
     "Damaged": "to keep this file, promote it with `ringrift promote`",
     "Failed": "check the free space and the permissions of the models folder",
@@ -37,7 +37,7 @@ REMEDIES = {  # by reason; the others (Awaited, Installed, Repaired) are informa
 
 
 def champion_file_condition(reason: str, message: str, game: str, sha256: str | None = None) -> Condition:
-    """A condition of the champion's canonical file; its subject is the digest, if one is known."""
+    """Build a condition about a champion's canonical file. Its subject is the digest, if one is known."""
     return Condition(
         type=ConditionType.CHAMPION_NOT_INSTALLED,
         reason=reason,
@@ -62,7 +62,7 @@ class ModelInstaller:
         self.installed: Mapping[str, str] = {}  # digest of the canonical file as last seen, by configuration
 
     def repair_registry(self, now: float) -> tuple[Condition, ...]:
-        """Repair the registry after an interrupted write and record its numbering; call it before jobs begin."""
+        """Repair the registry after an interrupted write and record its numbering. Call it before jobs begin."""
         try:
             repairs = self.registry.repair(utc_datetime(now)) if self._folder.models.exists() else ()
             record_numbering_scheme(self._folder, self.registry, self._read_rollback_history())
@@ -71,57 +71,69 @@ class ModelInstaller:
             return (champion_file_condition("Failed", str(error), "registry"),)
 
     def install_champions(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
-        """Install the champions that are not installed yet, and enter the state's blocked nets into the registry."""
-        found: list[Condition] = []
+        """Install the champions that are not installed yet, and return conditions that report what has happened.
+
+        This also brings the ratings file, the registry's blocked nets and the rollback history up to date.
+        """
+        conditions: list[Condition] = []
         is_installing = should_install_champions(state, self._settings.current.node.node_id)
         learners = list(state.learners.values()) if is_installing else []
         try:
             self._write_ratings(learners)  # first, so that a server never finds a weak champion without its rating
         except StorageError as error:
-            found.append(champion_file_condition("Failed", str(error), "registry"))
+            conditions.append(champion_file_condition("Failed", str(error), "registry"))
+
         for learner in learners:
             try:
-                found += self._install_champion(learner, now, is_alone=len(state.members) < 2)
+                conditions += self._install_champion(learner, now, is_alone=len(state.members) < 2)
             except RingriftError as error:
-                found.append(champion_file_condition("Failed", str(error), learner.game, learner.champion))
+                conditions.append(champion_file_condition("Failed", str(error), learner.game, learner.champion))
+
         try:
             self._write_rollback_history(state)
         except StorageError as error:
-            found += [
-                champion_file_condition("Failed", str(error), it.game) for it in state.learners.values() if it.rollbacks
+            conditions += [
+                champion_file_condition("Failed", str(error), learner.game)
+                for learner in state.learners.values()
+                if learner.rollbacks
             ]
-        return tuple(found)
+        return tuple(conditions)
 
     def verify_installed(self, state: ClusterState, now: float) -> tuple[Condition, ...]:
         """Compare the digests of the canonical files with the champions."""
-        return tuple(it for learner in state.learners.values() for it in self._verify_champion_file(learner, now))
+        return tuple(
+            condition for learner in state.learners.values() for condition in self._verify_champion_file(learner, now)
+        )
 
     def _install_champion(self, learner: Learner, now: float, *, is_alone: bool) -> Iterator[Condition]:
+        """Make the registry of one game agree with the state: block its blocked nets, and install its champion."""
         key = ConfigKey.parse(learner.game)
-        at = utc_datetime(now)
-        blocked = self.registry.blocked() if learner.blocked else {}
+        timestamp = utc_datetime(now)
+        blocked_nets = self.registry.blocked() if learner.blocked else {}
         for sha256, reason in learner.blocked.items():
-            if sha256 not in blocked:
-                self.registry.block(sha256, reason or "blocked", at)
+            if sha256 not in blocked_nets:
+                self.registry.block(sha256, reason or "blocked", timestamp)
+
         reign = learner.current_reign
-        present = self.registry.production(key)
+        production_net = self.registry.production(key)
         if reign is None:
             return
-        if present is None or present.sha256 != reign.sha256:
+        if production_net is None or production_net.sha256 != reign.sha256:
             try:
                 version = self.registry.find(reign.sha256)
             except RulesError:
                 yield self._missing_net_condition(learner.game, reign.sha256, now, is_alone=is_alone)
                 return
-            self.registry.install(key, version.version, at, reign.reason or reign.kind, force=True)
+            self.registry.install(key, version.version, timestamp, reign.reason or reign.kind, force=True)
             self._record_digest(learner.game, reign.sha256)
             yield champion_file_condition("Installed", f"{reign.kind}: {reign.reason}", learner.game, reign.sha256)
+
         self._missing_since.pop(learner.game, None)
         if self._settings.current.promotion.sync_staging:
             self._copy_to_staging(key, reign.sha256)
 
     def _missing_net_condition(self, game: str, sha256: str, now: float, *, is_alone: bool) -> Condition:
-        """A champion's net that is not here is Awaited from other nodes at first, then Missing."""
+        """Report that this node lacks a champion's net: as Awaited while others may still send it, then as Missing."""
         text = "this node does not have the champion's net yet"
         if is_alone:
             return champion_file_condition("Missing", text, game, sha256)
@@ -133,47 +145,55 @@ class ModelInstaller:
         return champion_file_condition("Missing", text, game, sha256)
 
     def _verify_champion_file(self, learner: Learner, now: float) -> Iterator[Condition]:
+        """Report a canonical file that was changed or deleted, and reinstall it after REINSTALL_AFTER_S."""
         key = ConfigKey.parse(learner.game)
         path = self.registry.files.canonical_path(key)
         try:
-            present, digest = self.registry.production(key), file_sha256(path)
+            production_net = self.registry.production(key)
+            digest = file_sha256(path)
         except StorageError as error:
             yield champion_file_condition("Failed", str(error), learner.game)
             return
         self._record_digest(learner.game, digest)
-        if present is None or digest == present.sha256 or present.sha256 != learner.champion:
+        if production_net is None or digest == production_net.sha256 or production_net.sha256 != learner.champion:
             self._unexpected_since.pop(learner.game, None)
             return
-        since = self._unexpected_since.setdefault(learner.game, now)
-        left_s = since + REINSTALL_AFTER_S - now
+
+        # A person may have put the file there, so it is only reported at first.
+        unexpected_since = self._unexpected_since.setdefault(learner.game, now)
+        left_s = unexpected_since + REINSTALL_AFTER_S - now
         problem = "is missing" if digest is None else f"has the digest {digest[:16]}"
-        text = f"{path.name} {problem}, the champion is {present.sha256[:16]}"
+        text = f"{path.name} {problem}, the champion is {production_net.sha256[:16]}"
         if left_s > 0:
             message = f"{text}; it will be reinstalled in {left_s:.0f} s"
             yield champion_file_condition("Damaged", message, learner.game, digest)
             return
+
         try:
             reason = "the champion's file was damaged"
-            self.registry.install(key, present.version, utc_datetime(now), reason, force=True)
+            self.registry.install(key, production_net.version, utc_datetime(now), reason, force=True)
         except RingriftError as error:
             yield champion_file_condition("Failed", f"{text}; {error}", learner.game, digest)
             return
         del self._unexpected_since[learner.game]
-        self._record_digest(learner.game, present.sha256)
-        yield champion_file_condition("Installed", f"{text}; reinstalled", learner.game, present.sha256)
+        self._record_digest(learner.game, production_net.sha256)
+        yield champion_file_condition("Installed", f"{text}; reinstalled", learner.game, production_net.sha256)
 
     def _record_digest(self, game: str, sha256: str | None) -> None:
-        """Record the digest of a canonical file; replaces the mapping, because another thread may be reading it."""
-        others = {name: digest for name, digest in self.installed.items() if name != game}
-        self.installed = others if sha256 is None else {**others, game: sha256}
+        """Record the digest of a canonical file. The mapping is replaced, because another thread may be reading it."""
+        other_digests = {name: digest for name, digest in self.installed.items() if name != game}
+        self.installed = other_digests if sha256 is None else {**other_digests, game: sha256}
 
     def path_if_installed(self, game: str, sha256: str) -> str | None:
-        """The canonical file of a configuration, if it holds this net."""
+        """Return the canonical file of a configuration, if it holds this net."""
         is_installed = self.installed.get(game) == sha256
         return str(self.registry.files.canonical_path(ConfigKey.parse(game))) if is_installed else None
 
     async def wait_installed(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
-        """Wait until a net is installed as the canonical one, and return its path; None if it is not in time."""
+        """Wait until a net is installed as the canonical one, and return its path.
+
+        Returns None if it is not in time.
+        """
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             path = self.path_if_installed(game, sha256)
@@ -217,13 +237,13 @@ class ModelInstaller:
             write_history(self._folder.rollback_history, events)
 
     def rollback_history(self, learners: Collection[Learner]) -> tuple[RollbackEvent, ...]:
-        """The rollbacks in the state, newest first; those in the history file stay as they were written."""
-        stored = {_event_key(event): event for event in self._read_rollback_history()}
+        """Return the rollbacks in the state, newest first. Those in the history file stay as they were written."""
+        stored_events = {_event_key(event): event for event in self._read_rollback_history()}
         versions: dict[str, int] = {}
         for learner in learners:
-            if any(_event_key(event) not in stored for event in get_rollback_history([learner])):
+            if any(_event_key(event) not in stored_events for event in get_rollback_history([learner])):
                 versions |= NetVersionResolver(learner, self.registry).listed
-        return tuple(stored.get(_event_key(event), event) for event in get_rollback_history(learners, versions))
+        return tuple(stored_events.get(_event_key(event), event) for event in get_rollback_history(learners, versions))
 
     def _read_rollback_history(self) -> tuple[RollbackEvent, ...]:
         try:

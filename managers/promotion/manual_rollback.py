@@ -29,9 +29,9 @@ from ringrift_core.evaluation.ratings.estimates import ELO_MAX
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackEvent, RollbackThresholds, Trigger
 
-WRITE_S = 10.0  # for a rollback to be written, while the connection of the request stays open
+WRITE_S = 10.0  # time limit for writing a rollback, while the connection of the request stays open
 BASELINE = "baseline"  # name of the metrics that `set_baseline` stores
-INSTALL_S = 3.0  # for a new champion to be installed here; with WRITE_S less than a client waits
+INSTALL_S = 3.0  # wait for a new champion's installation; together with WRITE_S, less than a client waits
 
 logger = logging.getLogger(__name__)
 
@@ -47,7 +47,7 @@ class ManualRollback:
         installer: ModelInstaller,
         clock: Callable[[], float],
     ) -> None:
-        """Prepare rollbacks in the cluster of `consensus`; `clock` gives the node's time in unix seconds."""
+        """Prepare rollbacks in the cluster of `consensus`. `clock` gives the node's time in unix seconds."""
         self._consensus = consensus
         self._proposer = proposer
         self._installer = installer
@@ -64,12 +64,14 @@ class ManualRollback:
         return self._rollback_manager.thresholds
 
     def should_rollback(self, model_id: str, thresholds: RollbackThresholds | None = None) -> tuple[bool, str]:
-        """Whether the games call for a rollback of the champion, and why or why not; blocks for some milliseconds."""
+        """Return whether the champion should be rolled back, and why or why not. Blocks for some milliseconds."""
         learner = self._learner(model_id)
         thresholds = thresholds or self.thresholds
         decision = self._rollback_manager.should_rollback(learner, self._clock(), thresholds)
         if decision is None:
             return False, f"{model_id} has no champion"
+
+        # A user's baseline can call for a rollback that the automatic rules do not.
         baseline = self.baseline_elo(learner.game)
         rating = learner.rating(learner.champion)
         if not decision.should_roll_back and baseline is not None and rating is not None and rating.bound != "lower":
@@ -80,19 +82,28 @@ class ManualRollback:
         return decision.should_roll_back, decision.reason
 
     def baseline_elo(self, model_id: str) -> float | None:
-        """The Elo that `set_baseline` last stored for the champion, if comparable with the ratings. Reads the disk."""
+        """Return the Elo that `set_baseline` last stored for the champion. Reads the disk.
+
+        Returns None if there is no baseline, or if it is not comparable with the current ratings.
+        """
         learner = self._learner(model_id)
-        if (net := learner.nets.get(learner.champion or "")) is not None and net.user_baseline is not None:
+        net = None if learner.champion is None else learner.nets.get(learner.champion)
+        if net is not None and net.user_baseline is not None:
             baseline = net.user_baseline
             return baseline.elo if learner.is_elo_comparable(baseline.search, baseline.scale) else None
+
         # Baselines from before state schema 2 are only in the registry of the node that received them.
         key = ConfigKey.parse(model_id)
         registry = self._installer.registry
-        present = registry.production(key)
-        if present is None or present.sha256 != learner.champion or not learner.is_elo_comparable(1):
+        production_net = registry.production(key)
+        if production_net is None or production_net.sha256 != learner.champion or not learner.is_elo_comparable(1):
             return None
-        stored = [it.values[BASELINE] for it in registry.metrics(key, present.version) if BASELINE in it.values]
-        return _read_elo(stored[-1]) if stored and isinstance(stored[-1], Mapping) else None
+        baselines = [
+            entry.values[BASELINE]
+            for entry in registry.metrics(key, production_net.version)
+            if BASELINE in entry.values
+        ]
+        return _read_elo(baselines[-1]) if baselines and isinstance(baselines[-1], Mapping) else None
 
     async def rollback_model(
         self, model_id: str, to_version: int | None = None, reason: str = "", to_sha256: str | None = None
@@ -100,18 +111,19 @@ class ManualRollback:
         """Make a former champion the champion again, and block the digest of the net that it replaces.
 
         `to_version` or the first digits of `to_sha256` name the former champion; without them it is the previous one.
-        An impossible rollback returns `success=False`. InvalidArgumentError without a reason, or for an unknown or
-        ambiguous version. StorageError when the rollback cannot be written: it is not retried, but a slow disk may
-        still have written it, which the history shows.
+        An impossible rollback returns `success=False`. Raises InvalidArgumentError without a reason, or for an unknown
+        or ambiguous version. Raises StorageError when the rollback cannot be written: it is not retried, but a slow
+        disk may still have written it, which the history shows.
         """
         if not reason.strip():
             raise InvalidArgumentError("a manual rollback needs a reason")
         learner = self._learner(model_id)
         numbers = await asyncio.to_thread(NetVersionResolver, learner, self._installer.registry)
-        to = numbers.resolve_digest(to_version, to_sha256)
-        if refusal := _refusal_reason(learner, to):
+        target = numbers.resolve_digest(to_version, to_sha256)
+        if refusal := _refusal_reason(learner, target):
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
-        payload = self._rollback_manager.rollback(learner, Trigger.MANUAL, reason, to)
+
+        payload = self._rollback_manager.rollback(learner, Trigger.MANUAL, reason, target)
         assert payload is not None, "the game has a champion and a target"
         response = await self._propose_with_timeout(payload)
         path = await self._installer.wait_installed(learner.game, payload.to) if response.accepted else None
@@ -130,25 +142,31 @@ class ManualRollback:
     async def get_rollback_history(
         self, model_id: str | None = None, limit: int | None = None
     ) -> tuple[RollbackEvent, ...]:
-        """The rollbacks of a configuration, or of all without a model id, newest first."""
+        """Return the rollbacks of a configuration, or of all without a model id, newest first."""
         learners = tuple(self._consensus.state.learners.values()) if model_id is None else (self._learner(model_id),)
         return (await asyncio.to_thread(self._installer.rollback_history, learners))[:limit]
 
     async def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
-        """Store metrics of the production net with its version, as a baseline; PreconditionError without such a net.
+        """Store metrics of the production net with its version, as a baseline.
 
-        Its `elo` counts for `should_rollback` and the baseline metric of every node; before the upgrade is finalized,
-        only of this one. Automatic rollbacks ignore it. StorageError if the cluster's state cannot be written.
+        Raises PreconditionError without such a net. Its `elo` counts for `should_rollback` and the baseline metric of
+        every node; before the upgrade is finalized, only of this one. Automatic rollbacks ignore it. Raises
+        StorageError if the cluster's state cannot be written.
         """
         key = ConfigKey.parse(model_id)
-        if (champion := self._learner(model_id).champion) is not None:  # it may have been promoted a moment ago
+        champion = self._learner(model_id).champion
+        if champion is not None:  # it may have been promoted a moment ago
             await self._installer.wait_installed(str(key), champion, INSTALL_S)
         registry = self._installer.registry
-        present = await asyncio.to_thread(registry.production, key)
-        if present is None:
+        production_net = await asyncio.to_thread(registry.production, key)
+        if production_net is None:
             raise PreconditionError(f"{model_id} has no production net")
         now = datetime.fromtimestamp(self._clock(), UTC)
-        await asyncio.to_thread(partial(registry.set_metrics, key, present.version, {BASELINE: dict(metrics)}, now))
+        await asyncio.to_thread(
+            partial(registry.set_metrics, key, production_net.version, {BASELINE: dict(metrics)}, now)
+        )
+
+        # Share the baseline with the other nodes, if the state's schema allows it.
         if self._consensus.state.schema_version < SetBaseline.SINCE:
             logger.warning(
                 "the baseline of %s counts only on this node; set it again after `%s`", key, FINALIZE_COMMAND
@@ -158,7 +176,9 @@ class ManualRollback:
         search = learner.rated_search if learner.ratings else self._consensus.state.common_search_version
         scale = learner.elo_scale if self._consensus.state.schema_version >= RatingTask.SINCE else "old"
         baseline = UserEloBaseline(elo=_read_elo(metrics), search=search, scale=scale)
-        result = await self._propose_with_timeout(SetBaseline(game=str(key), sha256=present.sha256, baseline=baseline))
+        result = await self._propose_with_timeout(
+            SetBaseline(game=str(key), sha256=production_net.sha256, baseline=baseline)
+        )
         if not result.accepted:
             raise PreconditionError(f"the baseline of {key} was stored only on this node: {result.reason}")
 
@@ -183,7 +203,7 @@ def _read_elo(metrics: Mapping[str, object]) -> float | None:
 
 
 def _refusal_reason(learner: Learner, target: str | None) -> str:
-    """Why a rollback to a net, or to the previous champion, is impossible; "" if it is possible."""
+    """Return why a rollback to a net, or to the previous champion, is impossible. Returns "" if it is possible."""
     if learner.champion is None:
         return f"{learner.game} has no champion"
     if target is None:

@@ -1,4 +1,4 @@
-"""The net that a user's text means, for every command and route; and the names that a user may give.
+"""Finds the net that a user's text means, for every command and route, and validates the names that users give.
 
 The first match wins: a given name; a bundled net, a role or a version; the start of a digest (docs/guide/models.md).
 A new name must not hide the others, but one that an earlier release has accepted keeps its net.
@@ -20,13 +20,13 @@ from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.text_normalization import normalize_keyword
 
 NO_PARENT = "none"
-DIGEST_PREFIX = re.compile("[0-9a-fA-F]{8,64}")  # never a name or a version
+DIGEST_PREFIX = re.compile("[0-9a-fA-F]{8,64}")  # such a text is never a name or a version
 SEARCH = re.compile(r"\s*:\s*([0-9]|\w+\s*=).*")  # what may follow a net in a player, such as :64
 RESERVED_WORDS = ("champion", "current", "human", "person", NO_PARENT, *BUILT_IN_PLAYERS)
 RESERVED_NAME = re.compile(
     "|".join([DIGEST_PREFIX.pattern, r"v?\d+", rf"{EXPERT}(-v\d+)?", f"{LEVEL_PREFIX}.*", *RESERVED_WORDS])
 )
-CHOICES_MAX = 5  # in a message
+CHOICES_MAX = 5  # an error message lists at most this many nets
 
 
 class UnknownNetError(InvalidArgumentError):
@@ -58,7 +58,7 @@ class ListedNet(Protocol):
 
     @property
     def role(self) -> str | None:
-        """As `net_role` returns it."""
+        """Its role, as `net_role` returns it."""
 
 
 NetT = TypeVar("NetT", bound=ListedNet)
@@ -76,7 +76,7 @@ class KnownNet:
 
 
 def list_known_nets(learner: Learner, versions: Mapping[str, int] | None = None) -> list[KnownNet]:
-    """The nets of a game; `versions` has their numbers by digest, by default the generations."""
+    """List the nets of a game. `versions` gives their numbers by digest. The default is their generations."""
     if versions is None:
         versions = {sha256: net.version for sha256, net in learner.nets.items()}
     return [
@@ -86,7 +86,10 @@ def list_known_nets(learner: Learner, versions: Mapping[str, int] | None = None)
 
 
 def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
-    """The net that a text means; UnknownNetError or AmbiguousNetError. Reads the disk for a bundled net."""
+    """Find the net that a user's text means. Reads the disk if the text names a bundled net.
+
+    Raises UnknownNetError if no net matches, and AmbiguousNetError if several do.
+    """
     matches = _match_name(nets, typed) or _match_keyword(nets, normalize_keyword(typed))
     matches = [net for net in matches if net.game in preferred_games] or matches
     if not matches:
@@ -98,21 +101,23 @@ def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[st
 
 
 def bundled_net_name(nets: Sequence[ListedNet], typed: str) -> str | None:
-    """The one of EXPERTS that a text means, if any. Callers can use its file even if the cluster lacks the net."""
+    """Return the name of the bundled net that a text means, if any. The cluster need not have that net."""
     keyword = normalize_keyword(typed)
     return keyword if keyword in EXPERTS and not _match_name(nets, typed) else None
 
 
 def split_player(nets: Sequence[ListedNet], typed: str) -> tuple[str, str]:
-    """The net in a player's text, and its search such as ":64" in normal form. A given name may contain colons."""
+    """Split a player's text into its net and its normalized search options, such as ":64"."""
     text = typed.strip()
+
+    # A given name may contain colons, so prefer the longest prefix that is a net's name.
     starts = [index for index in range(len(text)) if SEARCH.fullmatch(text, index)] + [len(text)]
     end = max((index for index in starts if _match_name(nets, text[:index])), default=starts[0])
     return text[:end].rstrip(), "".join(text[end:].lower().split())
 
 
 def net_role(learner: Learner, sha256: str) -> str | None:
-    """The role of a net in its configuration; None when it has none."""
+    """Return the role of a net in its configuration. Returns None when it has none."""
     if sha256 == learner.champion:
         return "champion"
     if sha256 in learner.blocked:
@@ -126,7 +131,7 @@ def net_role(learner: Learner, sha256: str) -> str | None:
 
 
 def normalize_name(text: str) -> str:
-    """A typed name as it is stored; InvalidArgumentError if invalid."""
+    """Normalize a typed name for storage. Raises InvalidArgumentError if it is invalid."""
     name = " ".join(unicodedata.normalize("NFC", text).split())
     if len(name) > NAME_CHARS_MAX:
         raise InvalidArgumentError(f"a name can have at most {NAME_CHARS_MAX} characters; use a note for more")
@@ -140,12 +145,13 @@ def normalize_name(text: str) -> str:
 
 
 def choose_free_name(learners: Mapping[str, Learner], suggestion: str) -> str:
-    """An unused, valid name that resembles the suggestion, such as `candidate-2`."""
+    """Return an unused, valid name that resembles the suggestion, such as `candidate-2`."""
     printable = "".join(filter(str.isprintable, unicodedata.normalize("NFC", suggestion)))
     stem = " ".join(printable[: NAME_CHARS_MAX - 10].split()) or "upload"
     stem = f"net-{stem}" if _is_reserved(stem) else stem
-    taken = {net.name for learner in learners.values() for net in learner.nets.values()}
-    return next(name for name in chain([stem], (f"{stem}-{number}" for number in count(2))) if name not in taken)
+    used_names = {net.name for learner in learners.values() for net in learner.nets.values()}
+    numbered_names = (f"{stem}-{number}" for number in count(2))
+    return next(name for name in chain([stem], numbered_names) if name not in used_names)
 
 
 def _is_reserved(name: str) -> bool:
@@ -154,9 +160,9 @@ def _is_reserved(name: str) -> bool:
 
 
 def _match_name(nets: Sequence[NetT], typed: str) -> list[NetT]:
-    named = [net for net in nets if net.name]
-    exact = [net for net in named if net.name == unicodedata.normalize("NFC", typed)]
-    return exact or [net for net in named if normalize_keyword(net.name) == normalize_keyword(typed)]
+    named_nets = [net for net in nets if net.name]
+    exact_matches = [net for net in named_nets if net.name == unicodedata.normalize("NFC", typed)]
+    return exact_matches or [net for net in named_nets if normalize_keyword(net.name) == normalize_keyword(typed)]
 
 
 def _match_keyword(nets: Sequence[NetT], keyword: str) -> list[NetT]:

@@ -15,30 +15,30 @@ DIGEST_DIGITS = 16  # digits of a digest in messages
 
 
 class NetVersionResolver:
-    """Both numbers of each net of a game, by digest."""
+    """Knows the registry number and the generation of each net of a game, by digest."""
 
     def __init__(self, learner: Learner, registry: ModelRegistry) -> None:
-        """Reads the disk; StorageError if that fails."""
+        """Read the registry from the disk. Raises StorageError if that fails."""
         root = registry.files.root
-        stored = registry.versions(ConfigKey.parse(learner.game)) if root.exists() else ()
+        stored_nets = registry.versions(ConfigKey.parse(learner.game)) if root.exists() else ()
         self._learner = learner
         self._numbering = read_numbering(root)
-        self.stored = {net.sha256: net for net in stored}
-        self.registered = {net.sha256: net.version for net in stored}
-        self.generations = {net.sha256: max(0, net.label) for net in stored}
+        self.stored = {net.sha256: net for net in stored_nets}
+        self.registered = {net.sha256: net.version for net in stored_nets}
+        self.generations = {net.sha256: max(0, net.label) for net in stored_nets}
         self.generations |= {net.sha256: net.version for net in learner.nets.values()}
         self.listed = self.registered if self._numbering is VersionNumbering.REGISTRY else self.generations
 
     def resolve_digest(self, version: int | None, prefix: str | None) -> str | None:
-        """The digest of the net with a version number, these first digits, or both.
+        """Find the digest of the net that has a version number, a digest prefix, or both.
 
-        None if neither is given. An unknown prefix is returned as it is, because the leader may know more nets.
-        InvalidArgumentError for an unknown number, or if a former champion is one of several possible nets.
+        Returns None if neither is given. An unknown prefix is returned as it is, because the leader may know more nets.
+        Raises InvalidArgumentError for an unknown number, or if a former champion is one of several possible nets.
         """
         if version is None and prefix is None:
             return None
         game = self._learner.game
-        former = self._former_champions()
+        former_champions = self._former_champions()
         if version is not None and prefix is None:
             matches = self._matching_nets(version)
         else:
@@ -46,6 +46,7 @@ class NetVersionResolver:
                 net for net, generation in self.generations.items()
                 if net.startswith(prefix or "") and version in {None, generation, self.registered.get(net)}
             }  # fmt: skip
+
         target = f"version {version}" if prefix is None else f"the digest {prefix[:DIGEST_DIGITS]}"
         if not matches:
             if version is None:
@@ -53,27 +54,35 @@ class NetVersionResolver:
             raise InvalidArgumentError(
                 f"{game} has no former champion with {target}; `ringrift-p2p models` lists the nets"
             )
-        if len(matches) > 1 and matches & former:
+        if len(matches) > 1 and matches & former_champions:
             raise self._ambiguity_error(f"{len(matches)} nets of {game} have {target}", matches)
         return min(matches)
 
     def _matching_nets(self, version: int) -> set[str]:
-        """The nets that a user may mean by a number."""
-        registered = {net for net, number in self.registered.items() if number == version}
-        generation = {net for net, number in self.generations.items() if number == version}
-        restorable = generation & self._former_champions()
+        """Return the nets that a user may mean by a number."""
+        registry_matches = {net for net, number in self.registered.items() if number == version}
+        generation_matches = {net for net, number in self.generations.items() if number == version}
+        former_champions = generation_matches & self._former_champions()
+
+        # The user may mean a registry number whose net is not here. Do not restore another net in its place.
         was_assigned = 0 < version < max(self.registered.values(), default=0)
         lists_registry = self._numbering is VersionNumbering.REGISTRY
         may_be_registry_number = was_assigned if self._numbering is None else lists_registry
-        if restorable and not registered and may_be_registry_number:
+        if former_champions and not registry_matches and may_be_registry_number:
             game = self._learner.game
             text = f"version {version} of {game} may also mean a net that this node has deleted or never had"
-            raise self._ambiguity_error(text, restorable)
-        generation = restorable or generation
+            raise self._ambiguity_error(text, former_champions)
+
+        generation_matches = former_champions or generation_matches
         if self._numbering is None:
-            return registered | generation
-        listed, other = (registered, generation) if lists_registry else (generation, registered)
-        return listed | set(filter(self._has_been_champion, other)) if listed else other
+            return registry_matches | generation_matches
+
+        # The listed numbering wins, but a champion under the other numbering keeps the number ambiguous.
+        listed_matches = registry_matches if lists_registry else generation_matches
+        other_matches = generation_matches if lists_registry else registry_matches
+        if not listed_matches:
+            return other_matches
+        return listed_matches | set(filter(self._has_been_champion, other_matches))
 
     def _former_champions(self) -> set[str]:
         return {reign.sha256 for reign in self._learner.reigns if reign.sha256 != self._learner.champion}
@@ -101,14 +110,14 @@ def record_numbering_scheme(folder: NodeFolder, registry: ModelRegistry, history
     """
     if read_numbering(folder.models) is not None:
         return
-    stored = {net.sha256: net for key in CONFIG_KEYS for net in registry.versions(key)}
+    stored_nets = {net.sha256: net for key in CONFIG_KEYS for net in registry.versions(key)}
     mentions = [
-        (stored[sha256], number)
+        (stored_nets[sha256], number)
         for event in history
         for sha256, number in ((event.from_sha256, event.from_version), (event.to_sha256, event.to_version))
-        if sha256 in stored and number > 1  # every release writes 1 for a number that it does not know
+        if sha256 in stored_nets and number > 1  # every release writes 1 for a number that it does not know
     ]
     if folder.announced.exists() or any(number == net.version != net.label for net, number in mentions):
         write_numbering(folder.models, VersionNumbering.REGISTRY)
-    elif not stored:
+    elif not stored_nets:
         write_numbering(folder.models, VersionNumbering.GENERATION)

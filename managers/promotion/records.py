@@ -12,7 +12,7 @@ from managers.state.schema import field_added_in_schema
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBound
 from ringrift_core.game.config_key import ConfigKey
 
-PATH_CHARS_MAX = 4096  # as on Linux; every status shows it
+PATH_CHARS_MAX = 4096  # the limit of Linux; paths are bounded because every status shows them
 ModelPath = Annotated[str, Field(max_length=PATH_CHARS_MAX)]
 
 
@@ -28,13 +28,13 @@ class PromotionRequest(StateRecord):
 
     @staticmethod
     def from_key(key: ConfigKey, model_path: str | Path, **more: object) -> "PromotionRequest":
-        """The request for a net of this configuration."""
-        where = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
-        return PromotionRequest.model_validate({**where, **more})
+        """Return the request for a net of this configuration."""
+        fields = {"model_path": str(model_path), "board_type": key.board_type, "num_players": key.players}
+        return PromotionRequest.model_validate({**fields, **more})
 
     @property
     def config_key(self) -> ConfigKey:
-        """The configuration that the net is for; RulesError if it is unknown."""
+        """The configuration that the net is for. Raises RulesError if it is unknown."""
         return ConfigKey(self.board_type, self.num_players)
 
 
@@ -51,7 +51,7 @@ class PromotionResult(StateRecord):
 
     game: Game
     promoted: bool
-    passed: bool = False  # its gauntlet
+    passed: bool = False  # whether the net has passed its gauntlet
     dry_run: bool = False
     how: Literal["gate", "manual"] = "gate"
     sha256: Digest | None = None
@@ -63,7 +63,7 @@ class PromotionResult(StateRecord):
     met: tuple[tasks.OpponentResult, ...] = ()
     gauntlet: Stem | None = None  # the stored result
     elo: Elo | None = None
-    elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # 95 %
+    elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # half the width of the 95 % interval
     elo_bound: EloBound | None = field_added_in_schema(3, None)
     vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
     ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())  # what a first net plays after `met`

@@ -16,7 +16,7 @@ from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
-ENTRIES_MAX = 100  # the latest ones
+ENTRIES_MAX = 100  # the log keeps this many of the latest requests
 BYTES_MAX = 1 << 24
 
 logger = logging.getLogger(__name__)
@@ -28,12 +28,12 @@ class _StoredLog(StateRecord):
 
 
 class RequestLog:
-    """Remembers the latest requests; only in memory until `open` succeeds."""
+    """Remembers the latest requests. They are only in memory until `open` succeeds."""
 
     def __init__(self) -> None:
-        self.accepted: dict[int, PromotionTicket] = {}  # as the leader, by position from 1
-        self.saved_position = 0  # the highest one on disk
-        self._paths: dict[int, str] = {}  # by ticket number, also of forwarded requests
+        self.accepted: dict[int, PromotionTicket] = {}  # requests accepted as the leader, by position from 1
+        self.saved_position = 0  # the highest position that is on disk
+        self._paths: dict[int, str] = {}  # model paths by ticket number, including those of forwarded requests
         self._file: Path | None = None
         self._saving = asyncio.Lock()
 
@@ -49,19 +49,25 @@ class RequestLog:
         except (StorageError, ValidationError):
             logger.warning("%s cannot be read, so promotion requests get long numbers; delete it to start again", file)
             return
-        self._file, self.saved_position = file, self.last_position
+        self._file = file
+        self.saved_position = self.last_position
         self._paths = {ticket.number: ticket.request.model_path for ticket in self.accepted.values()}
 
     async def add(self, ticket: PromotionTicket, previous: PromotionTicket | None) -> int:
-        """Log a request and return its position; if the net's `previous` ticket is done, earlier requests keep it."""
+        """Log a request and return its position.
+
+        If the net's `previous` ticket is done, its outcome is stored with the earlier requests for that net.
+        """
         if previous is not None and previous.progress is TicketStatus.DONE:
-            for position, earlier in self.accepted.items():
-                if earlier.number == ticket.number and earlier.progress is not TicketStatus.DONE:
-                    self.accepted[position] = previous.model_copy(update={"request": earlier.request})
+            for position, entry in self.accepted.items():
+                if entry.number == ticket.number and entry.progress is not TicketStatus.DONE:
+                    self.accepted[position] = previous.model_copy(update={"request": entry.request})
+
         position = self.last_position + 1
         self.accepted[position] = ticket
         self.accepted.pop(position - ENTRIES_MAX, None)
         self.remember_path(ticket.number, ticket.request.model_path)
+
         if self._file is not None:
             try:
                 async with self._saving:
@@ -72,12 +78,12 @@ class RequestLog:
         return position
 
     def latest_positions(self, after: int) -> dict[int, int]:
-        """The position of the latest request for each ticket number, newest first; only those above `after`."""
-        latest: dict[int, int] = {}
+        """Map each ticket number to the position of its latest request above `after`, newest first."""
+        positions: dict[int, int] = {}
         for position, ticket in reversed(self.accepted.items()):
             if position > after:
-                latest.setdefault(ticket.number, position)
-        return latest
+                positions.setdefault(ticket.number, position)
+        return positions
 
     def remember_path(self, number: int, model_path: str) -> None:
         """Remember a path across elections: clients of 0.3 submit a request again if its path changes."""
@@ -87,7 +93,7 @@ class RequestLog:
             del self._paths[next(iter(self._paths))]
 
     def with_original_model_path(self, ticket: PromotionTicket, number: int) -> PromotionTicket:
-        """The ticket with the path in this node's latest request for the net with this ticket number."""
+        """Return the ticket with the model path that was last sent to this node for the ticket `number`."""
         path = self._paths.get(number, ticket.request.model_path)
         return ticket.model_copy(update={"request": ticket.request.model_copy(update={"model_path": path})})
 

@@ -1,4 +1,4 @@
-"""PromotionResult: the result of a request to promote a net; also plans the gauntlet that a net would get now."""
+"""Builds the results of promotions from the state, and plans the gauntlet that a net would get now."""
 
 from collections.abc import Iterable
 
@@ -13,12 +13,12 @@ from managers.state.records.rating_lookups import find_rating, result_against_bu
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 
-REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
-DIGEST_CHARS = 10  # that tell one anchor from another
+REQUESTED_PRIORITY = 90  # a gauntlet that a person is waiting for goes before those of the loop
+DIGEST_CHARS = 10  # anchors are named by this many digits of their digests
 
 
 def result_fields_from_gauntlet(outcome: tasks.GauntletOutcome, candidate: str) -> dict[str, object]:
-    """The fields of a PromotionResult that come from a gauntlet's outcome."""
+    """Return the fields of a PromotionResult that come from a gauntlet's outcome."""
     rating = find_rating(outcome.ratings, candidate)
     return {
         "passed": outcome.verdict == "passed",
@@ -32,7 +32,7 @@ def result_fields_from_gauntlet(outcome: tasks.GauntletOutcome, candidate: str) 
 
 
 def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> PromotionResult:
-    """Whether a gauntlet would have promoted its candidate."""
+    """Build the result of a dry run, which says whether the gauntlet would have promoted its candidate."""
     reason = None if outcome.verdict == "passed" else outcome.reason
     result = PromotionResult(game=task.game, promoted=False, dry_run=True, failure_reason=reason)
     fields = result_fields_from_gauntlet(outcome, task.candidate)
@@ -40,12 +40,12 @@ def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> 
 
 
 def opponent_results(outcome: tasks.GauntletOutcome) -> tuple[tasks.OpponentResult, ...]:
-    """The results against all opponents of a gauntlet."""
-    return tuple(tasks.OpponentResult.model_validate(it.model_dump(exclude={"blocks"})) for it in outcome.rows)
+    """Return the results against all opponents of a gauntlet."""
+    return tuple(tasks.OpponentResult.model_validate(row.model_dump(exclude={"blocks"})) for row in outcome.rows)
 
 
 def win_rates(matchups: Iterable[tasks.GauntletMatchup]) -> dict[str, float]:
-    """The share of games won, by opponent; anchors by their digests."""
+    """Return the share of games won, by opponent. Anchors are named by their digests."""
     return {
         f"anchor {matchup.sha256[:DIGEST_CHARS]}" if matchup.opponent == "anchor" else matchup.opponent: matchup.share
         for matchup in matchups
@@ -53,32 +53,35 @@ def win_rates(matchups: Iterable[tasks.GauntletMatchup]) -> dict[str, float]:
 
 
 def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> PromotionResult:
-    """The result of the latest gauntlet or promotion of a net; the state does not know whether it is installed."""
-    reign = next((it for it in reversed(learner.reigns) if it.sha256 == net.sha256), None)
+    """Build the result of a net's latest gauntlet or promotion. It has no path, which the state does not know."""
+    reign = next((reign for reign in reversed(learner.reigns) if reign.sha256 == net.sha256), None)
     if net.status is not NetStatus.PROMOTED or reign is None:
         reason = net_status_reason(net)
         if net.status is NetStatus.PASSED and net.against != learner.champion:
             reason = "the champion changed during the gauntlet; request the promotion again"
-        changes: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
+        fields: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
     else:
         how = "manual" if reign.kind == "manual" else "gate"
-        changes = {"promoted": True, "replaces": reign.replaced, "how": how}
+        fields = {"promoted": True, "replaces": reign.replaced, "how": how}
+
     gauntlet = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)
     if gauntlet is not None and isinstance(gauntlet.outcome, tasks.GauntletOutcome):
-        changes |= result_fields_from_gauntlet(gauntlet.outcome, net.sha256)
+        fields |= result_fields_from_gauntlet(gauntlet.outcome, net.sha256)
+
+    # A rating on the ladder replaces the gauntlet's own estimate.
     rating = learner.rating(net.sha256)
-    if rating is not None and (learner.ladder_ratings or changes.get("elo") is None):
-        changes |= {
+    if rating is not None and (learner.ladder_ratings or fields.get("elo") is None):
+        fields |= {
             "elo": rating.elo,
             "elo_margin": rating.margin,
             "elo_bound": rating.bound,
             "vs_bundled": result_against_bundled(learner, net.sha256),
         }
-    return PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
+    return PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **fields})
 
 
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
-    """The result of the latest gauntlet that was played to its end, regardless of who requested it."""
+    """Return the result of the latest gauntlet that was played to its end, regardless of who requested it."""
     for job in reversed(state.jobs.finished.values()):
         if isinstance(job.task, tasks.GauntletTask) and job.status is JobStatus.SUCCEEDED and not job.task.form.dry_run:
             learner = state.learner(job.game)
@@ -95,7 +98,7 @@ def build_dry_run_job(plan: DryRunGauntletPlan, candidate: str, seed: int) -> Jo
 
 
 def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, search: int) -> DryRunGauntletPlan:
-    """The gauntlet that the command `QueueGauntlet` would queue now."""
+    """Return the gauntlet that the command `QueueGauntlet` would queue now."""
     options = manual_gauntlet_options(settings, games)
     return DryRunGauntletPlan(
         game=learner.game,
@@ -108,8 +111,11 @@ def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, searc
 
 
 def manual_gauntlet_options(settings: Settings, games: int | None) -> tasks.GauntletOptions:
-    """The options of a gauntlet that a user requests; `games` is the minimum per opponent, by default the setting."""
+    """Return the options of a gauntlet that a user requests.
+
+    `games` is the minimum per opponent, by default the setting.
+    """
     options = gauntlet_options(settings)
-    most = options.games_max if games is None or options.games_max is None else max(options.games_max, games)
-    changes = {"games": options.games if games is None else games, "games_max": most}
+    games_max = options.games_max if games is None or options.games_max is None else max(options.games_max, games)
+    changes = {"games": options.games if games is None else games, "games_max": games_max}
     return options.model_copy(update={**changes, "asked": True, "priority": REQUESTED_PRIORITY})

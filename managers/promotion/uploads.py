@@ -15,8 +15,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.storage import list_folder, make_folder
 
-UPLOADS_MAX = 8  # incomplete at the same time
-IDLE_S = 300.0  # without a request, after which an upload is deleted
+UPLOADS_MAX = 8  # uploads that may be incomplete at the same time
+IDLE_S = 300.0  # an upload is deleted after this time without a request
 SUFFIX = ".upload"
 
 
@@ -25,7 +25,7 @@ class Upload:
     """One file that is being uploaded."""
 
     path: Path
-    filename: str  # on the user's machine; only for messages
+    filename: str  # its name on the user's machine; used only in messages
     size_bytes: int
     touched_at: float  # monotonic seconds
     key: ConfigKey | None = None  # the game that the user expects
@@ -50,22 +50,28 @@ class UploadStore:
         self._uploads: dict[str, Upload] = {}
 
     async def start_upload(self, filename: str, size_bytes: int, floor_bytes: int) -> Upload:
-        """Start an upload; BusyError if too many are open, StorageError if less than `floor_bytes` would stay free."""
+        """Start an upload.
+
+        Raises BusyError if too many are open, StorageError if less than `floor_bytes` would stay free.
+        """
         await asyncio.to_thread(make_folder, self._folder)
         free_bytes = (await asyncio.to_thread(shutil.disk_usage, self._folder)).free
-        incomplete = [upload for upload in self._uploads.values() if upload.net is None]
-        if len(incomplete) >= UPLOADS_MAX:
+        open_uploads = [upload for upload in self._uploads.values() if upload.net is None]
+        if len(open_uploads) >= UPLOADS_MAX:
             raise BusyError(f"{UPLOADS_MAX} uploads are already in progress; try again in a few minutes")
         # The registry stores a copy before the upload is deleted.
-        if free_bytes - 2 * (size_bytes + sum(upload.size_bytes for upload in incomplete)) < floor_bytes:
+        needed_bytes = 2 * (size_bytes + sum(upload.size_bytes for upload in open_uploads))
+        if free_bytes - needed_bytes < floor_bytes:
             raise StorageError(f"the node's disk is too full for {filename}; free some space, or use another node")
+
         upload = Upload(self._folder / f"{secrets.token_hex(16)}{SUFFIX}", filename, size_bytes, self._monotonic())
         self._uploads[upload.id] = upload
         return upload
 
     def get_and_extend_expiry(self, upload_id: str) -> Upload | None:
         """Look up an upload and postpone its expiry."""
-        if (upload := self._uploads.get(upload_id)) is not None:
+        upload = self._uploads.get(upload_id)
+        if upload is not None:
             upload.touched_at = self._monotonic()
         return upload
 
@@ -76,12 +82,12 @@ class UploadStore:
                 raise InvalidArgumentError(f"offset is {offset}, but only {upload.received_bytes} bytes have arrived")
             if offset + len(chunk) > upload.size_bytes:
                 raise InvalidArgumentError(f"{upload.filename} is longer than the announced {upload.size_bytes} bytes")
-            if new := chunk[upload.received_bytes - offset :]:
-                await asyncio.to_thread(_write_at, upload.path, upload.received_bytes, new)
-                upload.received_bytes += len(new)
+            if new_bytes := chunk[upload.received_bytes - offset :]:
+                await asyncio.to_thread(_write_at, upload.path, upload.received_bytes, new_bytes)
+                upload.received_bytes += len(new_bytes)
 
     async def register_completed(self, upload: Upload) -> None:
-        """Register a complete upload and delete its file; InvalidArgumentError if it is not a usable net."""
+        """Register a complete upload and delete its file. Raises InvalidArgumentError if it is not a usable net."""
         try:
             if upload.checksum not in {None, await asyncio.to_thread(file_sha256, upload.path)}:
                 raise InvalidArgumentError(
@@ -101,8 +107,8 @@ class UploadStore:
 
     async def delete_abandoned(self) -> None:
         """Delete idle uploads, and those from before a restart."""
-        oldest = self._monotonic() - IDLE_S
-        self._uploads = {upload.id: upload for upload in self._uploads.values() if upload.touched_at > oldest}
+        cutoff = self._monotonic() - IDLE_S
+        self._uploads = {upload.id: upload for upload in self._uploads.values() if upload.touched_at > cutoff}
         for path in await asyncio.to_thread(list_folder, self._folder):
             if path.suffix == SUFFIX and path.stem not in self._uploads:
                 await asyncio.to_thread(path.unlink, missing_ok=True)

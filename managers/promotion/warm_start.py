@@ -40,8 +40,8 @@ class WarmStarter:
         self._promotion = promotion
         self._source = source
         self._leadership = leadership
-        self._tried = set[str]()  # configurations, so that a failure is not repeated for ever
-        self._ready: dict[str, PromotionRequest] = {}  # by configuration, until the queue of requests accepts them
+        self._tried = set[str]()  # games that were tried, so that a failure is not repeated for ever
+        self._ready: dict[str, PromotionRequest] = {}  # requests by game, kept until the queue accepts them
 
     @property
     def service(self) -> Service:
@@ -60,21 +60,22 @@ class WarmStarter:
             state = self._source.state
             if not self._leadership.is_leader or state.halt is not None:
                 return
-            found = None if game in self._tried else find_related_champion(state, game)
-            if found is not None:
+            related_champion = None if game in self._tried else find_related_champion(state, game)
+            if related_champion is not None:
                 self._tried.add(game)
-                await self._adapt_champion(game, *found)
+                await self._adapt_champion(game, *related_champion)
+
         with suppress(BusyError):  # the next poll tries again
             for game, request in tuple(self._ready.items()):
                 await self._promotion.submit(request)
                 del self._ready[game]
 
-    async def _adapt_champion(self, game: str, other: str, champion: str) -> None:
+    async def _adapt_champion(self, game: str, source_game: str, champion: str) -> None:
         key = ConfigKey.parse(game)
         try:
-            net = await self._importer.adapt_to_game(champion, ConfigKey.parse(other), key)
+            net = await self._importer.adapt_to_game(champion, ConfigKey.parse(source_game), key)
         except RingriftError as error:
-            logger.warning("%s cannot start from the champion of %s: %s", game, other, error)
+            logger.warning("%s cannot start from the champion of %s: %s", game, source_game, error)
             return
         self._ready[game] = PromotionRequest.from_key(key, model_path_for_digest(net.sha256))
-        logger.info("%s will start from the champion of %s, provided that net passes its gauntlet", game, other)
+        logger.info("%s will start from the champion of %s, provided that net passes its gauntlet", game, source_game)

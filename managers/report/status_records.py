@@ -25,7 +25,8 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBoun
 
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
-CANDIDATES_MAX = 5  # of a configuration, the latest
+SHORTENED_LISTS = ("jobs", "waits", "findings", "missing", "recent", "recent_events", "peers", "notes", "conditions")
+CANDIDATES_MAX = 5  # how many of each game's latest candidates are listed
 JOBS_MAX = 100
 DAEMONS_MAX = 64
 WAITS_MAX = 100
@@ -33,8 +34,8 @@ FINDINGS_MAX = 50
 CONDITIONS_MAX = 128
 OUTCOMES_MAX = 30
 EVENTS_MAX = 30
-REQUESTS_MAX = 10  # to promote, the latest
-PEERS_MAX = 50  # unless all of them are requested
+REQUESTS_MAX = 10  # how many of the latest promotion requests are listed
+PEERS_MAX = 50  # how many peers are listed, unless all are requested
 
 
 class ChampionStatus(StateRecord):
@@ -46,18 +47,18 @@ class ChampionStatus(StateRecord):
     since: float
     reason: Line
     elo: float | None  # the latest estimate
-    elo_margin: float | None  # 95 %
+    elo_margin: float | None  # half the width of the 95 % interval
     elo_at_start: float | None  # the estimate when it became champion; None if the search version has changed since
-    win_rates: tuple[OpponentResult, ...]  # in the gauntlet that it was promoted by, while the state keeps that
+    win_rates: tuple[OpponentResult, ...]  # results of the gauntlet that promoted it, while the state keeps them
     previous: str | None  # what a rollback would install
     ablations: tuple[AblationResult, ...] = ()  # what a first champion played after `win_rates`
     vs_bundled: BundledNetResult | None = None
     unrated_reason: str = ""  # why `vs_bundled` is missing (learning/champion_strength.py)
     unrated_text: Line = ""  # the same for people, to follow the champion's name
-    rated_at: float | None = None  # on the ladder
-    elo_scale: EloScale = "old"  # of every Elo of this game; nodes of 0.4.0 send none
+    rated_at: float | None = None  # when it was rated on the ladder
+    elo_scale: EloScale = "old"  # the scale of every Elo of this game; nodes of 0.4.0 send none
     elo_bound: EloBound | None = None
-    old_scale_elo: float | None = None  # once the ladder has taken over
+    old_scale_elo: float | None = None  # its Elo on the old scale; set once the ladder has taken over
     fails_no_net_baseline: bool = False
     improved_at: float | None = None  # the latest promotion with a measured gain (learning/measured_gains.py)
     plateau_since: float | None = None  # `improved_at`, or else the first promotion; nodes of 0.4.0 send none
@@ -79,17 +80,19 @@ class PredictedMilestone(StateRecord):
 
     what: Literal["training", "candidate", "verdict"]  # a training starts, a candidate is trained, a verdict is reached
     in_s: float | None  # None: unknown yet
-    in_s_low: float | None = None  # this and the next: the range, by the spread of rates and of earlier jobs
+    # `in_s_low` and `in_s_high` give a range, from the spread of rates and of earlier jobs
+    in_s_low: float | None = None
     in_s_high: float | None = None
-    chance: float | None = None  # of a verdict: that the candidate passes, by the latest ones; None: unknown
+    # for a verdict, the chance that the candidate passes, judging by recent ones; None: unknown
+    chance: float | None = None
     text: Line
 
 
 class CandidateStage(StateRecord):
     """Where the next champion of a configuration is."""
 
-    number: Literal[0, 1, 2, 3]  # its games are played, it is trained, it is in the gauntlet, it may become champion
-    share: float | None  # of this step that is done, 0 to 1; None: unknown
+    number: Literal[0, 1, 2, 3]  # 0: selfplay, 1: training, 2: gauntlet, 3: ready for promotion
+    share: float | None  # how much of this step is done, 0 to 1; None: unknown
     text: Line
     job: str | None = None  # the training or the gauntlet
 
@@ -102,15 +105,15 @@ class GameStatus(StateRecord):
     champion: ChampionStatus | None
     champions: int  # how many there have been, with those that were rolled back
     current: str | None  # the net that plays selfplay
-    selfplay_with: str  # the same, or the player before there is a net
+    selfplay_with: str  # that net or, before there is one, the built-in player
     candidates: tuple[CandidateStatus, ...]  # the latest first
     nets: int
     games: int
     rows: int
     evaluations: int
-    new_games: int  # since the last training was queued
+    new_games: int  # games since the last training run was queued
     unsaved_games: int = 0  # finished by running jobs, and not counted in `games` and `new_games` yet
-    games_wanted: int  # before the next one
+    games_wanted: int  # new games that the next training run needs
     games_per_h: float | None
     freshness_h: float | None  # age of the newest games
     rows_per_new_row: float
@@ -118,9 +121,9 @@ class GameStatus(StateRecord):
     urgency: str
     stuck: int  # candidates in a row that did not pass
     regression: bool
-    losses: dict[str, float]  # of the latest training, on games that are never trained on
+    losses: dict[str, float]  # losses of the latest training run, on games that are never trained on
     training: Line  # why training is starting now, or is not
-    selfplay_share: float | None  # that it should have
+    selfplay_share: float | None  # the share of all selfplay that this game should get
     share_parts: dict[str, float]  # parts of the score that the share comes from
     pace: Line = ""  # what the loop has chosen for selfplay and training, and why; "": it has no net yet
     held: Line  # why automatic rollbacks are suspended; "" when they are not
@@ -128,7 +131,7 @@ class GameStatus(StateRecord):
     milestones: tuple[PredictedMilestone, ...]
     step: CandidateStage | None = None
     paused: bool = False
-    bundled_elo: float | None = None  # of the bundled net; None on the old scale
+    bundled_elo: float | None = None  # the bundled net's Elo; None on the old scale
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
     tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks (state/reducers/counters.py)
 
@@ -148,18 +151,19 @@ class JobStatusRow(StateRecord):
     reason: Line
     cpu_s: float | None
     rss_bytes: int | None
-    silent_s: float | None = None  # since its last sign of work, as its node last reported
-    gpu: int | None = None  # that it was granted; this and the next only for jobs of this node
+    silent_s: float | None = None  # time since its last sign of work, as its node last reported
+    gpu: int | None = None  # the GPU that it was granted; `gpu` and `device` are set only for jobs of this node
     device: Line = ""  # where its net has computed: "cpu" or the UUID of a GPU; "": nowhere yet
     ended_at: float | None = None
     net: str | None = None  # digest of the net that it has trained, or tests, or began to play with
-    share: float | None = None  # that is done; this and the following are None while unknown, and when it has ended
+    # How much of the job is done. This and the following fields are None while unknown, and after the end.
+    share: float | None = None
     left_s: float | None = None
     left_s_low: float | None = None
     left_s_high: float | None = None
     per_s: float | None = None  # steps of a training run, games of other jobs
-    loss: float | None = None  # of a training
-    heuristic_share: float | None = None  # that a gauntlet has won so far against the heuristic
+    loss: float | None = None  # set only for a training run
+    heuristic_share: float | None = None  # the share of games that a gauntlet has won so far against the heuristic
 
 
 class DaemonRow(StateRecord):
@@ -185,7 +189,7 @@ class WorkQueueCounts(StateRecord):
     """Jobs that have not ended, counted."""
 
     queued: int
-    assigned: int  # to a node that has not started them yet
+    assigned: int  # jobs that their node has not started yet
     running: int
     by_kind: dict[str, int]
 
@@ -208,10 +212,10 @@ class PromotionStatus(StateRecord):
 class NetInstallStatus(StateRecord):
     """Which nodes have installed a champion's net."""
 
-    nodes: tuple[str, ...]  # whose canonical file has its digest
+    nodes: tuple[str, ...]  # the nodes whose canonical file has the net's digest
     missing: tuple[str, ...]  # other nodes, which should have it
     awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # what those nodes report
-    strategy: str = "hybrid"  # selected for this net
+    strategy: str = "hybrid"  # the sync strategy for this net
     receipts: dict[str, NetDownloadReceipt] = Field(default_factory=dict)  # by node; large clusters: neighbours only
 
 
@@ -219,7 +223,7 @@ class EloStatus(StateRecord):
     """The latest Elo in a configuration, with the search that gauntlets use."""
 
     champion: float | None
-    best: float | None  # of all nets of the configuration
+    best: float | None  # the highest Elo among all nets of the game
     elo_scale: EloScale = "old"
 
 
@@ -240,7 +244,7 @@ class NodeRow(StateRecord):
     node_id: str
     self: bool  # True for the node that gives this status
     session: int
-    cores: int  # for jobs
+    cores: int  # cores that jobs may use
     gpus: int
     memory_bytes: int
     alive: bool
@@ -250,18 +254,20 @@ class NodeRow(StateRecord):
     versions: NodeVersions | None  # None: unknown
     voter: bool = False  # votes in the consensus
     spot: bool = False  # a machine that its provider may take away at any time
-    addresses: tuple[Line, ...] = ()  # at which other nodes reach it, the best first
+    addresses: tuple[Line, ...] = ()  # where other nodes reach it, the best address first
     unfit: Line = ""  # why it gets no jobs; "" when no reason is known
     unfit_reason: str = ""  # the same for programs, where known
-    resources: NodeResources | None = None  # by its latest heartbeat; None for this node, and when it does not lead
+    # from its latest heartbeat; only the leader has this, and only for other nodes
+    resources: NodeResources | None = None
     health: str | None = None  # as it reports it: `ok`, or `degraded` or `failing` with a cause; None: unknown
-    heard_ago_s: float | None = None  # since it was last heard; None: unknown
-    round_trip_s: float | None = None  # of a heartbeat; None as for `resources`
-    clock_ahead_s: float | None = None  # of the leader's clock; None as for `resources`
-    games_per_h: float | None = None  # new ones that count; None: not measured yet, as the next
-    speed: float | None = None  # at its jobs, relative to the fastest node at each: 1 is as fast
-    gpu_devices: tuple[GpuReport, ...] = ()  # of this node and, while it leads, of the others by their heartbeats
-    # The next three only in `/nodes` (slowdowns.py); those of other nodes as the leader knows them
+    heard_ago_s: float | None = None  # time since it was last heard; None: unknown
+    round_trip_s: float | None = None  # round-trip time of a heartbeat; known where `resources` is
+    clock_ahead_s: float | None = None  # how far its clock is ahead of the leader's; known where `resources` is
+    games_per_h: float | None = None  # rate of new games that count; None: not measured yet
+    # its speed relative to the fastest node at the same jobs, which has 1; None: not measured yet
+    speed: float | None = None
+    gpu_devices: tuple[GpuReport, ...] = ()  # every node knows its own GPUs, and the leader knows all from heartbeats
+    # Only `/nodes` fills the next three fields (slowdowns.py). For other nodes, they are what the leader knows.
     hardware: Line = ""  # processor, cores and GPUs in short; the same for comparable machines
     expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
     causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer
@@ -270,7 +276,7 @@ class NodeRow(StateRecord):
 class OwnMachineStatus(StateRecord):
     """The node's machine, and where the node is reached."""
 
-    cores: int  # for jobs
+    cores: int  # cores that jobs may use
     addresses: tuple[Line, ...]  # where it listens
     disk_free_bytes: int | None  # this and the following are None before the first measurement
     disk_bytes: int | None
@@ -279,9 +285,9 @@ class OwnMachineStatus(StateRecord):
     cpu_percent: float | None
     unfit: Line = ""  # why no job is started here
     unfit_reason: str = ""  # the same for programs, where known
-    gpus: tuple[GpuReport, ...] = ()  # that this node may use
+    gpus: tuple[GpuReport, ...] = ()  # the GPUs that this node may use
     gpus_total: int = 0
-    gpu_trouble: Line = ""  # why nothing, or nothing new, is known about them
+    gpu_trouble: Line = ""  # why the data on the GPUs is missing or stale
 
 
 class GpuEfficiencyStatus(GpuEfficiency):
@@ -300,10 +306,10 @@ class NodeStatus(StateRecord):
     node_id: str
     role: str  # leader or follower; none: not running, or without a leader
     leader_id: str | None
-    term: int | None  # of the consensus, in which the leader was elected; None in a cluster of one
+    term: int | None  # the Raft term in which the leader was elected; None in a cluster of one
     epoch: int  # seq of the command by which the leader claimed leadership
     cluster_id: str | None  # None: not founded yet
-    schema_version: int = 1  # of the replicated state
+    schema_version: int = 1  # the schema of the replicated state
     can_finalize: bool = False  # only on the leader: all members support a newer schema
     voters: tuple[str, ...]  # nodes that vote in the consensus; none in a cluster of one
     missing_voters: tuple[str, ...] = ()  # those that this node is not connected to, if it votes itself
@@ -346,14 +352,16 @@ class NodeStatus(StateRecord):
 
 
 def encode_status(status: NodeStatus) -> bytes:
-    """As JSON of at most STATUS_BYTES_MAX; where texts are too large for that, lists are cut to their first part."""
+    """Encode a status as JSON, halving its lists until it fits into STATUS_BYTES_MAX."""
     content = status.model_dump_json().encode()
-    share = 2
-    while len(content) > STATUS_BYTES_MAX and share <= JOBS_MAX * 2:
-        names = ("jobs", "waits", "findings", "missing", "recent", "recent_events", "peers", "notes", "conditions")
-        cut: dict[str, object] = {name: getattr(status, name)[: len(getattr(status, name)) // share] for name in names}
-        promotions = status.promotion_status
-        shorter = promotions.model_copy(update={"requests": promotions.requests[: REQUESTS_MAX // share]})
-        content = status.model_copy(update={**cut, "promotion_status": shorter}).model_dump_json().encode()
-        share *= 2
+    divisor = 2
+    while len(content) > STATUS_BYTES_MAX and divisor <= JOBS_MAX * 2:
+        changes: dict[str, object] = {}
+        for name in SHORTENED_LISTS:
+            rows = getattr(status, name)
+            changes[name] = rows[: len(rows) // divisor]
+        requests = status.promotion_status.requests[: REQUESTS_MAX // divisor]
+        changes["promotion_status"] = status.promotion_status.model_copy(update={"requests": requests})
+        content = status.model_copy(update=changes).model_dump_json().encode()
+        divisor *= 2
     return content

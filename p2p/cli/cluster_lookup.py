@@ -32,7 +32,7 @@ class ClusterLookup:
     """Reads each fact when it is first needed: from the node if that is running, and else from its folder."""
 
     def __init__(self, node: NodeTarget, settings: Settings | None = None) -> None:
-        """`settings` are the command's own; they describe a cluster that has stored none."""
+        """Prepare the lookup. The command's own `settings` apply if the cluster has stored none."""
         self.node = node
         self._folder = NodeFolder(node.data_dir.absolute())
         self._settings = settings or Settings()
@@ -64,7 +64,10 @@ class ClusterLookup:
 
     @cached_property
     def schema(self) -> int:
-        """The state schema; with a warning the oldest one, whose files every release reads, if it is unknown."""
+        """The cluster's state schema.
+
+        If it cannot be read, this warns and assumes schema 1, whose files every release reads.
+        """
         try:
             if self._status is not None and self._status.get("cluster_id"):
                 return int(self._status.get("schema_version", 1))
@@ -76,7 +79,10 @@ class ClusterLookup:
         return self._settings.node.initial_schema or SCHEMA_NEWEST
 
     def choose_game(self, game: str | None, board_type: str | None = None, num_players: int | None = None) -> ConfigKey:
-        """The game in the options, completed from the cluster's games; InvalidArgumentError if several fit."""
+        """Return the game that the options name, filling in missing options from the cluster's games.
+
+        Raises InvalidArgumentError if several games fit and none is the default.
+        """
         default = ConfigKey.parse(resolve_game(game, board_type, num_players))
         if game is not None or (board_type is not None and num_players is not None):
             return default
@@ -89,16 +95,16 @@ class ClusterLookup:
         return keys[0]
 
     def find_net(self, typed: str, game: str | None = None) -> ModelRow:
-        """The net that a text means, of one game or of any; errors as `resolve_net`."""
+        """Find the net that a user's text means, in one game or in all. Raises the errors of `resolve_net`."""
         return resolve_net([net for net in self.nets if game in {None, net.game}], typed, self.games)
 
     def find_bundled_file(self, typed: str, game: str | None) -> Path | None:
-        """The file of the bundled net that a text means, if any."""
+        """Return the file of the bundled net that a text means, if any."""
         name = bundled_net_name(self.nets, typed)
         return None if name is None else expert_net_path(self.choose_game(game), name)
 
     def fetch_file(self, net: ModelRow) -> Path:
-        """The file of a net in the node's folder; a running node fetches it if necessary."""
+        """Return the file of a net in the node's folder. A running node fetches it if necessary."""
         path = self._folder.net(net.sha256)
         if not path.exists():
             if self._status is None:
@@ -107,7 +113,7 @@ class ClusterLookup:
         return path
 
     def localize_player(self, typed: str, game: str) -> str:
-        """A player's text, with the file in place of one of the cluster's nets; any other text is unchanged."""
+        """Replace the name of a cluster's net in a player's text with its file. Any other text stays unchanged."""
         name, _search = split_player((), typed)
         if os.path.isfile(name) or normalize_player_name(name) in BUILT_IN_PLAYERS:
             return typed

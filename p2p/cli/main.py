@@ -106,9 +106,9 @@ def learn(lesson: Annotated[str, typer.Argument(help="Number or name of the less
     from ringrift_core.commands.tutorial import run_tutorial
     from ringrift_core.play.lessons import find_lesson
 
-    first = find_lesson(lesson)
+    first_lesson = find_lesson(lesson)
     compile_kernels()
-    run_tutorial(first, Console(), input)
+    run_tutorial(first_lesson, Console(), input)
 
 
 @app.command()
@@ -216,7 +216,7 @@ def selfplay(
     as_json: JsonOption = False,
 ) -> None:
     """Play selfplay games and write them to shards."""
-    from ringrift_core.commands.selfplay import run_selfplay_command as run
+    from ringrift_core.commands.selfplay import run_selfplay_command
 
     if find_wins:
         typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
@@ -235,7 +235,9 @@ def selfplay(
         "device": device,
         "deterministic": deterministic,
     }
-    raise typer.Exit(run(options, seed=seed, opponents=opponent or [], processes=processes, as_json=as_json))
+    raise typer.Exit(
+        run_selfplay_command(options, seed=seed, opponents=opponent or [], processes=processes, as_json=as_json)
+    )
 
 
 app.command()(train)
@@ -254,10 +256,10 @@ def match(
     as_json: JsonOption = False,
 ) -> None:
     """Play a match in which every player takes every seat; prints the shares of first places with 95 % bounds."""
-    from ringrift_core.commands.match import run_match_command as run
+    from ringrift_core.commands.match import run_match_command
 
     compile_kernels()
-    typer.echo(run(resolve_game(game, board_type, num_players), agents, games, seed, as_json=as_json))
+    typer.echo(run_match_command(resolve_game(game, board_type, num_players), agents, games, seed, as_json=as_json))
 
 
 @app.command()
@@ -340,12 +342,12 @@ def gate(
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,
 ) -> None:
     """Strength regression gate: matches of fixed length, the same for the same seed."""
-    from ringrift_core.commands.gate import run_gate_command as run
+    from ringrift_core.commands.gate import run_gate_command
 
     has_game = any(value is not None for value in (game, board_type, num_players))
     key = resolve_game(game, board_type, num_players) if has_game or model else None
     compile_kernels()
-    raise typer.Exit(run(mode, key, model, seed, output_json))
+    raise typer.Exit(run_gate_command(mode, key, model, seed, output_json))
 
 
 @results.command("check")
@@ -416,7 +418,7 @@ def net_export(
 
 
 def main(*command: str) -> NoReturn:
-    """Run a command; an expected error becomes one line on standard error, and an exit code.
+    """Run a command. An expected error becomes one line on standard error, and an exit code.
 
     The aliases in scripts/ pass their `command`, which precedes the user's arguments.
     """

@@ -123,7 +123,7 @@ def ringrift_p2p(
 
 
 def main() -> NoReturn:
-    """Run a command; an expected error becomes one line on standard error, and an exit code."""
+    """Run a command. An expected error becomes one line on standard error, and an exit code."""
     run_and_exit(app)
 
 
@@ -132,11 +132,11 @@ def _path_to_str(path: Path | None) -> str | None:
 
 
 def _reject_options_before_command(context: typer.Context) -> None:
-    """BadParameter if an option comes before a command, where it would have no effect."""
+    """Raise BadParameter if an option comes before a command, where it would have no effect."""
     for name in context.params:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            option = next((it.opts[0] for it in context.command.params if it.name == name), name)
+            option = next((param.opts[0] for param in context.command.params if param.name == name), name)
             raise typer.BadParameter(
                 f"{option} has no effect before a command; put it after {context.invoked_subcommand}, if that "
                 "command accepts it"

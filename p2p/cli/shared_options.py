@@ -13,14 +13,14 @@ import typer
 from ringrift_core.errors import RingriftError
 
 DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
-UNITS_S = (86_400, 3600, 60, 1)
+UNITS_S = (86_400, 3600, 60, 1)  # seconds per unit, in the order of the pattern's groups
 EveryOption = Annotated[
     float | None, typer.Option(min=1, help="Repeat every N seconds until stopped, even after errors.")
 ]
 
 
 def complete_game_names() -> list[str]:
-    """The values of `--game`, for shell completion."""
+    """Return the values of `--game`, for shell completion."""
     from ringrift_core.game.config_key import CONFIG_KEYS
 
     return list(map(str, CONFIG_KEYS))
@@ -77,7 +77,7 @@ def compile_kernels() -> None:
 
 
 def resolve_game(game: str | None, board_type: str | None, num_players: int | None) -> str:
-    """The game named by --game, or by --board-type and --num-players (default hex8 with two)."""
+    """Return the game named by --game, or by --board-type and --num-players (default hex8 with two)."""
     from ringrift_core.game.config_key import ConfigKey
 
     if game is None:
@@ -88,14 +88,14 @@ def resolve_game(game: str | None, board_type: str | None, num_players: int | No
 
 
 def now_s() -> float:
-    """Seconds since the epoch."""
+    """Return seconds since the epoch."""
     from datetime import UTC, datetime
 
     return datetime.now(UTC).timestamp()
 
 
 def parse_peers_option(text: str) -> tuple[str, ...]:
-    """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
+    """Parse peers into HOST:PORT, as the setting `node.peers` does. Raises ConfigError if one is not an address."""
     from ringrift_core.config.address_parsing import parse_peers
     from ringrift_core.config.environment import ConfigError
 
@@ -106,9 +106,9 @@ def parse_peers_option(text: str) -> tuple[str, ...]:
 
 
 def parse_duration(text: str) -> float:
-    """The seconds of a duration such as 90m, 2h or 1h30m; BadParameter if it is invalid, or 0."""
-    found = DURATION_PATTERN.fullmatch(text)
-    counts = zip(found.groups(), UNITS_S, strict=True) if found else ()
+    """Parse a duration such as 90m, 2h or 1h30m into seconds. Raises BadParameter if it is invalid or zero."""
+    match = DURATION_PATTERN.fullmatch(text)
+    counts = zip(match.groups(), UNITS_S, strict=True) if match else ()
     seconds = sum(int(count or 0) * unit_s for count, unit_s in counts)
     if not seconds:
         raise typer.BadParameter(f"{text[:40]!r} is not a duration; use a value such as 90m, 2h or 1h30m")
@@ -121,12 +121,12 @@ def run_once_or_every(every_s: float | None, work: Callable[[], None]) -> None:
         work()
         return
     while True:
-        started = monotonic()
+        started_at = monotonic()
         try:
             work()
         except (RingriftError, OSError) as error:
             typer.echo(f"error: {error}", err=True)
-        sleep(max(0.0, started + every_s - monotonic()))
+        sleep(max(0.0, started_at + every_s - monotonic()))
 
 
 @contextmanager

@@ -66,7 +66,10 @@ class NodeTarget:
 def resolve_node_target(
     url: str | None, data_dir: Path | None, environment: Mapping[str, str] | None = None
 ) -> NodeTarget:
-    """The node that options and environment name; ConfigError for an invalid URL, or if both options are given."""
+    """Return the node that options and environment name.
+
+    Raises ConfigError for an invalid URL, or if both options are given.
+    """
     variables = copy_environment() if environment is None else environment
     if url is not None and data_dir is not None:
         raise ConfigError("use either --url or --data-dir, not both")
@@ -84,7 +87,7 @@ def resolve_node_target(
 
 
 def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
-    """The node at a URL; prints a warning if others could read the admin token on its way there."""
+    """Address the node at a URL, and warn if others could read the admin token on its way there."""
     from p2p.client.node_http import NodeHttp
 
     advice = "specify a running node with --url or --data-dir" if url == DEFAULT_URL else "use another --url"
@@ -95,7 +98,7 @@ def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
 
 
 def validate_url(text: str) -> str:
-    """Check the URL of `--url` and remove a slash at its end; ConfigError if it is invalid."""
+    """Check the URL of `--url` and remove a slash at its end. Raises ConfigError if it is invalid."""
     try:
         return str(URL.parse(text))
     except ValueError:

@@ -14,33 +14,38 @@ from ringrift_core.config.setting_scopes import cluster_keys, flatten_sections
 from ringrift_core.errors import RingriftError
 
 MASKED = str(SecretStr("any secret"))
-LOCATING_KEYS = ("profile", "node.data_dir")  # these only lead to other values, and to the node
+LOCATING_KEYS = ("profile", "node.data_dir")  # these are not compared: they only select other values, and the node
 
 
 def fetch_node_settings(target: NodeTarget) -> dict[str, object]:
-    """The settings in force on a node, as JSON values by dotted key; NodeUnreachable if it does not run."""
+    """Return the settings in force on a node, as JSON values by dotted key.
+
+    Raises NodeUnreachable if it does not run.
+    """
     return dict(flatten_sections(parse_response(ConfigResponse, call_node(target, "/config")).settings, ""))
 
 
 def warn_unapplied(loaded: LoadedSettings, in_force: Mapping[str, object], applied: Container[str] = ()) -> None:
     """Print which settings of the file differ from those in force, apart from those that the command has `applied`."""
     values = dict(flatten_sections(loaded.settings.model_dump(mode="json"), ""))
-    wanted = {key: values[key] for key in loaded.file_keys if key not in applied and key not in LOCATING_KEYS}
-    for warning in _describe_unapplied(wanted, in_force):
+    file_values = {key: values[key] for key in loaded.file_keys if key not in applied and key not in LOCATING_KEYS}
+    for warning in _describe_unapplied(file_values, in_force):
         typer.echo(f"warning: {warning}", err=True)
 
 
 def warn_if_node_runs(file: Path, target: NodeTarget, applied: Container[str] = ()) -> None:
-    """`warn_unapplied` for a command that uses the file itself unless a node is running."""
+    """Warn about the settings of a file that a running node does not use. Does nothing if no node is running."""
     with suppress(RingriftError):  # if the command needs the node, its own request reports the error
         warn_unapplied(load_settings(file), fetch_node_settings(target), applied)
 
 
-def _describe_unapplied(wanted: Mapping[str, object], in_force: Mapping[str, object]) -> Iterator[str]:
-    different = [key for key, value in wanted.items() if value != in_force.get(key)]
-    if keys := ", ".join(key for key in different if key in cluster_keys()):
+def _describe_unapplied(file_values: Mapping[str, object], node_values: Mapping[str, object]) -> Iterator[str]:
+    differing_keys = [key for key, value in file_values.items() if value != node_values.get(key)]
+    if keys := ", ".join(key for key in differing_keys if key in cluster_keys()):
         yield f"not applied to the running cluster: {keys}; use `ringrift-p2p config apply FILE`"
-    if keys := ", ".join(key for key in different if key not in cluster_keys()):
+    if keys := ", ".join(key for key in differing_keys if key not in cluster_keys()):
         yield f"not applied to the running node: {keys}; stop the node, and start it with this file"
-    if keys := ", ".join(key for key, value in wanted.items() if key not in different and MASKED in str(value)):
+    if keys := ", ".join(
+        key for key, value in file_values.items() if key not in differing_keys and MASKED in str(value)
+    ):
         yield f"secrets cannot be compared with those of the running node; restart it if you have edited {keys}"

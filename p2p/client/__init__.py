@@ -164,12 +164,12 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    """Import a documented name on first access; a NotYet for one that this version does not have."""
+    """Import a documented name on first access. Returns a NotYet for one that this version does not have."""
     if name in EXPORTS:
         module, _, attribute = EXPORTS[name].partition(":")
-        found: object = getattr(import_module(module), attribute)
-        globals()[name] = found
-        return found
+        value: object = getattr(import_module(module), attribute)
+        globals()[name] = value
+        return value
     if name in MEANWHILE:
         return NotYet(name, MEANWHILE[name])
     raise AttributeError(f"p2p.client has no {name!r}; docs/guide/migration.md lists its names")

@@ -29,21 +29,24 @@ _attached_nodes: list[InProcessNode] = []
 
 
 def attach(node: "Pipeline") -> None:
-    """Register a node of this process; call it on the node's event loop. Accessors use the latest registered node."""
+    """Register a node of this process. Call it on the node's event loop. Accessors use the latest registered node."""
     _attached_nodes.append(InProcessNode(node, threading.get_ident()))
 
 
 def detach(node: "Pipeline") -> None:
     """Remove a node that has stopped."""
-    _attached_nodes[:] = [it for it in _attached_nodes if it.pipeline is not node]
+    _attached_nodes[:] = [entry for entry in _attached_nodes if entry.pipeline is not node]
 
 
 def get_in_process_node() -> InProcessNode | None:
-    """The node of this process; None if there is none, and accessors must use HTTP."""
+    """Return the node of this process. Returns None if there is none, and accessors must use HTTP."""
     return _attached_nodes[-1] if _attached_nodes else None
 
 
 def node_on_this_thread() -> "Pipeline | None":
-    """The node whose event loop runs on the calling thread. It cannot respond to a request, but can be read."""
+    """Return the node whose event loop runs on the calling thread, if any.
+
+    Such a node cannot respond to a blocking request, but the caller may read it directly.
+    """
     node = get_in_process_node()
     return node.pipeline if node is not None and node.thread == threading.get_ident() else None

@@ -19,12 +19,12 @@ from functools import cache
 from managers.runtime.child_processes import start_child_async
 from ringrift_core.errors import InvalidArgumentError, MissingProgramError
 
-TRANSFERS_MAX = 4  # at once
+TRANSFERS_MAX = 4  # transfers that may run at the same time
 PER_HOST_MAX = 2
 EXPIRY_S = 3600.0  # after this a transfer loses its slot, whatever it is doing
-POLL_S = 0.1  # between two polls for a free slot
+POLL_S = 0.1  # pause between two checks for a free slot
 KIB_PER_MBIT = 1e6 / 8 / 1024
-TAIL_CHARS = 500  # of rsync's error output
+TAIL_CHARS = 500  # this much of the end of rsync's error output is reported
 
 
 class TransferPriority(IntEnum):
@@ -43,7 +43,7 @@ class TransferSlot:
     number: int
     host: str
     priority: TransferPriority
-    expires_at: float  # monotonic
+    expires_at: float  # monotonic seconds
     mbit: float  # its guaranteed share; 0: no limit
 
 
@@ -60,7 +60,7 @@ class BandwidthManager:
     """Allocates slots to transfers: few at once, and fewer to one host; those with a higher priority first."""
 
     def __init__(self, total_mbit: float = 0.0, monotonic: Callable[[], float] = time.monotonic) -> None:
-        """`total_mbit` is divided among the transfers; 0: no limit."""
+        """Create a manager that divides `total_mbit` among its transfers. 0 means no limit."""
         self.total_mbit = total_mbit
         self._monotonic = monotonic
         self._held: dict[int, TransferSlot] = {}
@@ -68,7 +68,7 @@ class BandwidthManager:
         self._number = 0
 
     def get_status(self) -> dict[str, object]:
-        """The transfers that run and those that wait."""
+        """Return the transfers that run and those that wait."""
         now = self._monotonic()
         self._drop_expired_allocations(now)
         return {
@@ -77,12 +77,12 @@ class BandwidthManager:
             "per_host_max": PER_HOST_MAX,
             "active": [
                 {
-                    "host": it.host,
-                    "priority": it.priority.name,
-                    "mbit": it.mbit,
-                    "expires_in_s": round(it.expires_at - now),
+                    "host": slot.host,
+                    "priority": slot.priority.name,
+                    "mbit": slot.mbit,
+                    "expires_in_s": round(slot.expires_at - now),
                 }
-                for it in self._held.values()
+                for slot in self._held.values()
             ],
             "waiting": [{"host": host, "priority": priority.name} for host, priority in self._waiting.values()],
         }
@@ -99,43 +99,48 @@ class BandwidthManager:
             while not self._can_take_slot(number):  # noqa: ASYNC110 - an event would belong to one event loop
                 await asyncio.sleep(POLL_S)
             expires_at = self._monotonic() + EXPIRY_S
-            held = TransferSlot(number, host, priority, expires_at, self._compute_share_mbit(priority))
-            self._held[number] = held
+            slot = TransferSlot(number, host, priority, expires_at, self._compute_share_mbit(priority))
+            self._held[number] = slot
         finally:
             del self._waiting[number]
         try:
-            yield held
+            yield slot
         finally:
             self._held.pop(number, None)
 
     def limit_mbit(self, allocation: TransferSlot) -> float:
-        """What a transfer may use now: the total while it is alone, else its share; nothing once it has expired."""
+        """Return the bandwidth that a transfer may use now.
+
+        That is the total while it is alone, its share while others run, and 0 once its slot has expired.
+        """
         self._drop_expired_allocations(self._monotonic())
         if allocation.number not in self._held:
             return 0.0
         return self.total_mbit if len(self._held) == 1 else allocation.mbit
 
     def _compute_share_mbit(self, priority: TransferPriority) -> float:
-        """A share never shrinks, so it leaves bandwidth for a normal transfer in each of the other free slots."""
+        """Compute the guaranteed bandwidth of a new transfer."""
         if not self.total_mbit:
             return 0.0
-        return self._free_mbit * priority / (priority + (TRANSFERS_MAX - len(self._held) - 1) * TransferPriority.NORMAL)
+        # A share never shrinks, so it must leave enough for a normal transfer in each of the other free slots.
+        other_free_slots = TRANSFERS_MAX - len(self._held) - 1
+        return self._free_mbit * priority / (priority + other_free_slots * TransferPriority.NORMAL)
 
     @property
     def _free_mbit(self) -> float:
         return self.total_mbit - sum(allocation.mbit for allocation in self._held.values())
 
     def _drop_expired_allocations(self, now: float) -> None:
-        self._held = {number: it for number, it in self._held.items() if it.expires_at > now}
+        self._held = {number: slot for number, slot in self._held.items() if slot.expires_at > now}
 
     def _can_take_slot(self, number: int) -> bool:
         """Whether there is a slot for a transfer, and none before it in the queue could take it."""
         self._drop_expired_allocations(self._monotonic())
         if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
             return False
-        hosts = Counter(it.host for it in self._held.values())
-        eligible = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
-        return bool(eligible) and min(eligible)[1] == number
+        hosts = Counter(slot.host for slot in self._held.values())
+        queue = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
+        return bool(queue) and min(queue)[1] == number
 
 
 class BandwidthCoordinatedRsync:
@@ -148,9 +153,10 @@ class BandwidthCoordinatedRsync:
     async def sync(
         self, source: str, dest: str, host: str, priority: TransferPriority = TransferPriority.NORMAL
     ) -> SyncResult:
-        """Copy `source` to `dest` as `rsync --archive --partial` does; `host` is the other machine.
+        """Copy `source` to `dest` as `rsync --archive --partial` does. `host` is the other machine.
 
-        MissingProgramError if rsync is not installed, InvalidArgumentError if a path could be mistaken for an option.
+        Raises MissingProgramError if rsync is not installed, InvalidArgumentError if a path could be mistaken for an
+        option.
         """
         if shutil.which(self._rsync) is None:
             raise MissingProgramError("rsync is not installed (apt-get install rsync)")
@@ -158,22 +164,28 @@ class BandwidthCoordinatedRsync:
             raise InvalidArgumentError(
                 "source and dest must not be empty or begin with a dash; write a path such as -name as ./-name"
             )
-        started = None
+
+        started_at = None
         duration_s = 0.0
         outcome = None
         while outcome is None:  # a limited transfer whose allocation has expired queues again
             async with self._manager.allocate(host, priority) as allocation:
-                started = started or time.monotonic()
+                started_at = started_at or time.monotonic()
                 # rsync cannot change its limit, so one that began alone resumes at its share when others arrive.
                 outcome = await self._run_rsync(source, dest, allocation, self._manager.limit_mbit(allocation))
                 if outcome is None and self._manager.limit_mbit(allocation):
                     outcome = await self._run_rsync(source, dest, allocation, allocation.mbit)
-                duration_s = time.monotonic() - started
+                duration_s = time.monotonic() - started_at
         exit_code, error = outcome
-        return SyncResult(not exit_code, duration_s, (error or f"exit code {exit_code}") if exit_code else None)
+        if exit_code:
+            return SyncResult(success=False, duration_seconds=duration_s, error=error or f"exit code {exit_code}")
+        return SyncResult(success=True, duration_seconds=duration_s, error=None)
 
     async def _run_rsync(self, source: str, dest: str, allocation: TransferSlot, mbit: float) -> tuple[int, str] | None:
-        """Run rsync and return its exit code and errors; None if it was stopped because `mbit` became too much."""
+        """Run rsync and return its exit code and errors.
+
+        Returns None if it was stopped because `mbit` became too much.
+        """
         limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
         process = await start_child_async(
             [self._rsync, "--archive", "--partial", *limit, "--", source, dest],
@@ -188,10 +200,11 @@ class BandwidthCoordinatedRsync:
             if process.returncode is None:
                 process.terminate()
             await asyncio.wait({output})
-        return await process.wait(), output.result()[1].decode("utf-8", "replace").strip()[-TAIL_CHARS:]
+        _stdout, stderr = output.result()
+        return await process.wait(), stderr.decode("utf-8", "replace").strip()[-TAIL_CHARS:]
 
 
 @cache
 def get_bandwidth_manager() -> BandwidthManager:
-    """The manager that all transfers of this process share."""
+    """Return the manager that all transfers of this process share."""
     return BandwidthManager()

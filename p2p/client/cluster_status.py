@@ -14,14 +14,14 @@ from ringrift_core.game.config_key import ConfigKey
 
 STATUS = "/status"
 DISTRIBUTION_S = 300.0  # the default of RINGRIFT_DISTRIBUTION_TIMEOUT in the RingRift documents
-CHECK_S = 1.0  # between two checks of the distribution
-CHAMPION_AFFIXES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # of production nets
+CHECK_S = 1.0  # pause between two checks of the distribution
+CHAMPION_AFFIXES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # prefix and suffix of a champion's file name
 
 
 def status() -> dict[str, object]:
-    """The response of GET /status (docs/formats/status.md)."""
-    found: dict[str, object] = json.loads(node_http().request("GET", STATUS))
-    return found
+    """Return the response of GET /status (docs/formats/status.md)."""
+    response: dict[str, object] = json.loads(node_http().request("GET", STATUS))
+    return response
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,14 +34,14 @@ class NetAvailability:
 
     @property
     def live_nodes_without_net(self) -> list[str]:
-        """The live nodes that do not have it yet."""
-        return [node for node, has in self.nodes.items() if not has and node in self.alive]
+        """The live nodes that do not have the net yet."""
+        return [node for node, has_net in self.nodes.items() if not has_net and node in self.alive]
 
 
 def check_model_availability(model: str) -> dict[str, bool]:
-    """Which nodes have the champion's net as `canonical_<config>.pth`, verified, by node id.
+    """Return, by node id, whether a node has a verified copy of the champion as `canonical_<config>.pth`.
 
-    InvalidArgumentError for another name, PreconditionError if the game has no champion.
+    Raises InvalidArgumentError for another name, PreconditionError if the game has no champion.
     """
     return _fetch_net_availability(model).nodes
 
@@ -52,20 +52,20 @@ async def wait_for_model_distribution(
     *,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> None:
-    """Wait until every live node has the champion's net; the TimeoutError names the nodes that do not have it."""
+    """Wait until every live node has the champion's net. The TimeoutError names the nodes that do not have it."""
     deadline = monotonic() + timeout
     while True:
-        found = await asyncio.to_thread(_fetch_net_availability, model)
-        if found.nodes and not found.live_nodes_without_net:
+        availability = await asyncio.to_thread(_fetch_net_availability, model)
+        if availability.nodes and not availability.live_nodes_without_net:
             return
         if monotonic() >= deadline:
-            missing = ", ".join(describe_nodes_missing_net(found.live_nodes_without_net, found.reports))
+            missing = ", ".join(describe_nodes_missing_net(availability.live_nodes_without_net, availability.reports))
             raise TimeoutError(f"{model} is not on all nodes after {timeout:g} s: missing on {missing}")
         await asyncio.sleep(CHECK_S)
 
 
 def parse_champion_filename(model: str) -> ConfigKey:
-    """The configuration in the file name of a production net; InvalidArgumentError for other files."""
+    """Return the configuration in the file name of a production net. Raises InvalidArgumentError for other files."""
     name = model.rpartition("/")[2]
     for prefix, suffix in CHAMPION_AFFIXES:
         if name.startswith(prefix) and name.endswith(suffix):
@@ -75,19 +75,19 @@ def parse_champion_filename(model: str) -> ConfigKey:
 
 def _fetch_net_availability(model: str) -> NetAvailability:
     key = parse_champion_filename(model)
-    found = node_http().get(STATUS, NodeStatus)
-    champion = found.champions.get(str(key))
+    node_status = node_http().get(STATUS, NodeStatus)
+    champion = node_status.champions.get(str(key))
     if champion is None:
         raise PreconditionError(f"{key} has no champion")
-    where = found.model_distribution.get(champion.sha256)
-    if where is None:
+    installs = node_status.model_distribution.get(champion.sha256)
+    if installs is None:
         raise RingriftError(
             f"the node does not yet report which nodes have the new champion {champion.sha256[:16]}; try again"
         )
-    nodes = {**dict.fromkeys(where.nodes, True), **dict.fromkeys(where.missing, False)}
-    return NetAvailability(nodes, frozenset((found.node_id, *found.alive_peers)), where.awaited)
+    nodes = {**dict.fromkeys(installs.nodes, True), **dict.fromkeys(installs.missing, False)}
+    return NetAvailability(nodes, frozenset((node_status.node_id, *node_status.alive_peers)), installs.awaited)
 
 
 def describe_nodes_missing_net(nodes: Iterable[str], reports: Mapping[str, PendingNetDownload]) -> list[str]:
-    """The nodes, each followed by what is known of a net that it does not have."""
+    """Name each node that lacks a net, followed by its report on the download if it has sent one."""
     return [f"{node} ({reports[node]})" if node in reports else node for node in nodes]

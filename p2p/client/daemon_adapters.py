@@ -14,7 +14,7 @@ CHECK_S = 30.0
 
 logger = logging.getLogger(__name__)
 
-ROLES: Mapping[str, str] = {  # by daemon; the node takes them itself
+ROLES: Mapping[str, str] = {  # the role that each daemon needs; the node acquires it by itself
     DaemonType.DISTILLATION: DISTILLATION_LEADER,
     DaemonType.AUTO_PROMOTION: LEADER,
     DaemonType.EXTERNAL_SYNC: EXTERNAL_SYNC_LEADER,
@@ -30,7 +30,10 @@ class DaemonAdapter:
     role: str
 
     async def run(self) -> None:
-        """Start the daemon whenever it is down, until this is cancelled; RulesError if the node has no such daemon."""
+        """Start the daemon whenever it is down, until this is cancelled.
+
+        Raises RulesError if the node has no such daemon.
+        """
         await self.check()
         while True:
             await asyncio.sleep(CHECK_S)
@@ -40,7 +43,7 @@ class DaemonAdapter:
                 logger.warning("cannot check %s: %s", self.daemon, error)
 
     async def check(self) -> bool:
-        """Start the daemon if it is down; returns whether it was running."""
+        """Start the daemon if it is down. Returns whether it was running."""
         manager = get_daemon_manager()
         status = await asyncio.to_thread(manager.get_daemon_status, self.daemon)
         if status.state not in UP:
@@ -119,5 +122,5 @@ ADAPTERS = {adapter.DAEMON: adapter for adapter in _NamedDaemonAdapterBase.__sub
 
 
 def get_daemon_adapter(daemon: str) -> DaemonAdapter:
-    """The adapter of any daemon."""
+    """Return the adapter of any daemon."""
     return ADAPTERS[daemon]() if daemon in ADAPTERS else DaemonAdapter(daemon, "")

@@ -43,7 +43,7 @@ class DaemonType(StrEnum):
 
 DAEMON_ALIASES: Mapping[str, str] = {DaemonType.AUTO_SYNC: "SHARD_SYNC"}
 NEEDS_PROVIDER_KEY = "start the node with VAST_API_KEY or RUNPOD_API_KEY, then set a budget"
-ABSENCE_REASONS: Mapping[str, str] = {  # by daemon or loop
+ABSENCE_REASONS: Mapping[str, str] = {  # why a node may lack a daemon or a loop
     "EXTERNAL_SYNC": "start the node with the setting exchange.backup_folder",
     "EloSyncLoop": "ratings are part of the replicated state, so every node has them",
     **dict.fromkeys(("RENTER", "AUTO_SCALING", "IDLE_SHUTDOWN", "AutoScalingLoop"), NEEDS_PROVIDER_KEY),
@@ -55,18 +55,18 @@ class DaemonManager:
 
     async def start_all(self) -> tuple[str, ...]:
         """Start all daemons that are down, and return their names."""
-        found = await asyncio.to_thread(self.get_all_daemon_status)
-        down = tuple(name for name, status in found.items() if status.state not in UP)
-        for name in down:
+        statuses = await asyncio.to_thread(self.get_all_daemon_status)
+        stopped_daemons = tuple(name for name, status in statuses.items() if status.state not in UP)
+        for name in stopped_daemons:
             await self.start(name)
-        return down
+        return stopped_daemons
 
     async def start(self, daemon: str) -> None:
-        """Start a daemon; nothing changes if it runs already. InvalidArgumentError for an unknown one."""
+        """Start a daemon. Nothing changes if it runs already. Raises InvalidArgumentError for an unknown one."""
         await asyncio.to_thread(_send_daemon_action, daemon, "start")
 
     async def stop(self, daemon: str) -> None:
-        """Stop a daemon, and before it those that depend on it; they stay down until they are started."""
+        """Stop a daemon, and before it those that depend on it. They stay down until they are started."""
         await asyncio.to_thread(_send_daemon_action, daemon, "stop")
 
     async def restart(self, daemon: str) -> None:
@@ -74,17 +74,18 @@ class DaemonManager:
         await asyncio.to_thread(_send_daemon_action, daemon, "restart")
 
     def get_daemon_status(self, daemon: str) -> DaemonRow:
-        """The status of a daemon; InvalidArgumentError for an unknown one."""
+        """Return the status of a daemon. Raises InvalidArgumentError for an unknown one."""
         name = _resolve_daemon_alias(daemon)
-        found = self.get_all_daemon_status()
-        if name not in found:
+        statuses = self.get_all_daemon_status()
+        if name not in statuses:
             _raise_if_daemon_unsupported(name)
-            raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(found))}")
-        return found[name]
+            raise InvalidArgumentError(f"unknown daemon {name[:100]!r}; choose one of {', '.join(sorted(statuses))}")
+        return statuses[name]
 
     def get_all_daemon_status(self) -> Mapping[str, DaemonRow]:
-        """The status of every daemon, by name."""
-        if (pipeline := node_on_this_thread()) is not None:
+        """Return the status of every daemon, by name."""
+        pipeline = node_on_this_thread()
+        if pipeline is not None:
             from managers.report.node_status import build_daemon_row  # noqa: PLC0415 - only a process with a node needs it
 
             return {name: build_daemon_row(service) for name, service in pipeline.node.service_statuses.items()}
@@ -95,7 +96,7 @@ class LoopManager:
     """Shows the status of the node's periodic loops."""
 
     def get_loop_status(self, loop: str) -> PeriodicLoopRow:
-        """The status of a loop, such as JobReaperLoop; RulesError for one that the node does not have."""
+        """Return the status of a loop, such as JobReaperLoop. Raises RulesError for one that the node does not have."""
         loops = self.get_all_loop_status()
         if loop not in loops:
             _raise_if_daemon_unsupported(loop)
@@ -104,17 +105,17 @@ class LoopManager:
         return loops[loop]
 
     def get_all_loop_status(self) -> Mapping[str, PeriodicLoopRow]:
-        """The status of every loop, by name."""
+        """Return the status of every loop, by name."""
         return node_http().get(STATUS, NodeStatus).loops
 
 
 def get_daemon_manager() -> DaemonManager:
-    """Access to the daemons of the node."""
+    """Return access to the daemons of the node."""
     return DaemonManager()
 
 
 def get_loop_manager() -> LoopManager:
-    """Access to the periodic loops of the node."""
+    """Return access to the periodic loops of the node."""
     return LoopManager()
 
 

@@ -40,12 +40,12 @@ class NameMapping:
 
 
 def missing_row(documented_name: str, replacement: str) -> NameMapping:
-    """A documented name that this version does not have."""
+    """Return a documented name that this version does not have."""
     return NameMapping(documented_name, replacement, available=False)
 
 
 def _exported_row(documented_name: str, replacement: str, module: str) -> NameMapping:
-    """A documented name that `module` defines under the same name."""
+    """Return a documented name that `module` defines under the same name."""
     return NameMapping(documented_name, replacement, f"{module}:{documented_name.rpartition('.')[2]}")
 
 
@@ -376,7 +376,7 @@ SCRIPTS = (
     NameMapping("deploy/deploy_cluster_resilience.py", SAME),
 )
 
-DEPRECATED = (  # by the documents themselves
+DEPRECATED = (  # names that the RingRift documents themselves call deprecated
     NameMapping("scripts/continuous_improvement_daemon.py", LOOP),
     NameMapping("scripts/improvement_cycle_manager.py", LOOP),
     NameMapping("ringrift-improvement.service", "the service `unified-ai-loop`"),
@@ -402,7 +402,7 @@ DEPRECATED = (  # by the documents themselves
     NameMapping("replication_monitor", "the daemon SHARD_SYNC"),
 )
 
-CLASSES = (  # which the documents describe, but do not import; loops, services and files too
+CLASSES = (  # classes, loops, services and files that the documents describe but do not import
     missing_row("PipelineOrchestrator", f"{LOOP} runs the pipeline; the `trigger_*` functions run its stages by hand"),
     missing_row("SyncRouter", "`SyncPlanner().generate_sync_plan()` shows which nodes each file will come from"),
     NameMapping("JobReaperLoop", "the daemon JOB_REAPER"),

@@ -25,10 +25,10 @@ from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError
 
 STREAM = "/events"
-READY_S = 10.0  # for the router's thread to start, and to respond to a call
-FIRST_WAIT_S = 0.5  # before reconnecting; doubles with each failure, up to WAIT_MAX_S
+READY_S = 10.0  # time that the router's thread gets to start, and to respond to a call
+FIRST_WAIT_S = 0.5  # pause before reconnecting; doubles with each failure, up to WAIT_MAX_S
 WAIT_MAX_S = 30.0
-DATA_CHARS_MAX = 1 << 20  # of one message; longer ones cannot be events of a node
+DATA_CHARS_MAX = 1 << 20  # longer messages cannot be events of a node
 PAGE = 1000  # events in one request
 PAGES_MAX = 50
 FUTURE_SEQ = 10**17  # a seq beyond all others: the response has no events, only the cursor of the latest
@@ -67,9 +67,9 @@ class SseMessage:
 
 
 def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[SseMessage]:
-    """Parse the lines of a stream into messages (WHATWG HTML 9.2.6); an incomplete last message is dropped.
+    """Parse the lines of a stream into messages (WHATWG HTML 9.2.6). An incomplete last message is dropped.
 
-    RingriftError for a message that is too long to be an event.
+    Raises RingriftError for a message that is too long to be an event.
     """
     data: list[str] = []
     size = 0
@@ -99,12 +99,14 @@ def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[SseMessage]:
 
 
 def parse_event(row: WireEvent) -> Event | None:
-    """The event object for handlers; None for an event that this version does not know."""
+    """Build the event that handlers receive. Returns None for an event that this version does not know."""
     try:
         event = make_event_by_name(row.type, row.payload, row.source, row.timestamp)
     except RulesError as error:
         logger.warning("skipped an event that this version does not recognize: %s", error)
         return None
+
+    # The id of an event from a state transition is SEQ.INDEX.
     stem, _, index = row.event_id.partition(".")
     if row.seq is None or stem != str(row.seq) or not index.isdecimal():
         return event.model_copy(update={"event_id": row.event_id})  # an event of that node alone
@@ -112,15 +114,18 @@ def parse_event(row: WireEvent) -> Event | None:
 
 
 def parse_known_events(rows: Iterable[WireEvent]) -> list[Event]:
-    """The event objects for handlers, without those that this version does not know."""
-    return [event for row in rows if (event := parse_event(row)) is not None]
+    """Build the events that handlers receive, skipping those that this version does not know."""
+    return [event for event in map(parse_event, rows) if event is not None]
 
 
 class EventFollower:
     """Follows the events of a node from now on, and passes them to handlers through its own EventRouter."""
 
     def __init__(self, http: NodeClient, pause: Callable[[float], object] | None = None) -> None:
-        """Sends no request before `open`. `pause` waits for a number of seconds, by default at most until `close`."""
+        """Prepare to follow a node. No request is sent before `open`.
+
+        `pause` waits for a number of seconds. By default `close` ends that wait early.
+        """
         self._http = http
         self._closed = threading.Event()
         self._pause = self._closed.wait if pause is None else pause
@@ -128,13 +133,13 @@ class EventFollower:
         self._cursor = ""
 
     def open(self) -> None:
-        """Get the cursor of the latest event and start both threads; NodeUnreachable if no node responds."""
+        """Get the cursor of the latest event and start both threads. Raises NodeUnreachable if no node responds."""
         self._cursor = str(self._http.get(STREAM, EventPage, {"since": FUTURE_SEQ}).next)
         threading.Thread(target=lambda: asyncio.run(self._run_router()), name="events to handlers", daemon=True).start()
         threading.Thread(target=self._read_with_reconnect, name="events from the node", daemon=True).start()
 
     def close(self) -> None:
-        """Stop following; a read in progress ends on its own."""
+        """Stop following. A read in progress ends on its own."""
         self._closed.set()
 
     def run_on_router_thread(self, function: Callable[[EventRouter], T]) -> T:
@@ -152,7 +157,7 @@ class EventFollower:
             await asyncio.Event().wait()  # daemon threads end with the process
 
     def _read_with_reconnect(self) -> None:
-        """Read one stream after another, in the reader's thread; each starts where the one before ended."""
+        """Read one stream after another, in the reader's thread. Each starts where the one before ended."""
         wait_s = FIRST_WAIT_S
         is_logged = False
         while not self._closed.is_set():
@@ -181,13 +186,14 @@ class EventFollower:
                 logger.warning("skipped an invalid event: %s", error.errors(include_url=False)[0]["msg"])
                 event = None
             if event is not None:
-                self._ready.result(READY_S)[0].publish(event)
+                router, _loop = self._ready.result(READY_S)
+                router.publish(event)
         if message.id is not None:
             self._cursor = message.id
 
 
 def fetch_event_pages(http: NodeClient) -> Iterator[EventPage]:
-    """All events that a node still has, oldest first, in pages."""
+    """Yield all events that a node still has, oldest first, in pages."""
     since: str | int = 0
     for _ in range(PAGES_MAX):
         page = http.get(STREAM, EventPage, {"since": since, "limit": PAGE})

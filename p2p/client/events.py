@@ -46,7 +46,7 @@ class RemoteRouter(BaseRouter):
     """The methods of a node's EventRouter, over HTTP."""
 
     def __init__(self, http: NodeClient, wall: Callable[[], float]) -> None:
-        """`wall` gives unix seconds. No request is sent before the first call of a method."""
+        """Create a router without sending a request. `wall` returns Unix seconds."""
         super().__init__(NAME, wall)
         self._http = http
         self._lock = threading.Lock()
@@ -59,8 +59,8 @@ class RemoteRouter(BaseRouter):
     ) -> AwaitablePublish:
         """Publish an event in the node, given as an object or by name, payload and source.
 
-        Without a running event loop, this blocks until the node has the event; NodeUnreachable or NodeRefusal if that
-        fails. With a running loop, a thread sends the events in order; await the result to see errors.
+        Without a running event loop, this blocks until the node has the event. Raises NodeUnreachable or NodeRefusal if
+        that fails. With a running loop, a thread sends the events in order; await the result to see errors. Raises
         InvalidArgumentError for an invalid event, BusyError if too many are waiting to be sent.
         """
         event = self._build_event(event, payload, source)
@@ -70,18 +70,20 @@ class RemoteRouter(BaseRouter):
         except RuntimeError:
             self._http.post(STREAM, LenientResponseBase, body)
             return AwaitablePublish(event)
+
         if not self._sending.acquire(blocking=False):
             raise BusyError(
                 f"too many pending events: {SENDING_MAX} are still being sent to {self._http.label}; await them "
                 "before publishing more"
             )
-        arrived = self._sender.submit(self._http.post, STREAM, LenientResponseBase, body)
-        arrived.add_done_callback(self._on_send_done)
-        return AwaitablePublish(event, arrived)
+        delivery = self._sender.submit(self._http.post, STREAM, LenientResponseBase, body)
+        delivery.add_done_callback(self._on_send_done)
+        return AwaitablePublish(event, delivery)
 
-    def _on_send_done(self, arrived: "Future[LenientResponseBase]") -> None:
+    def _on_send_done(self, delivery: "Future[LenientResponseBase]") -> None:
         self._sending.release()
-        if not arrived.cancelled() and (error := arrived.exception()) is not None:
+        error = None if delivery.cancelled() else delivery.exception()
+        if error is not None:
             logger.error("an event was not delivered to the node: %s", error)
 
     def _add_subscription(self, topic: str, handler: Handler, name: str | None) -> Subscription:
@@ -100,12 +102,15 @@ class RemoteRouter(BaseRouter):
             self._follower.run_on_router_thread(lambda router: router.unsubscribe(handler))
 
     def get_recent_events(self, limit: int = 100) -> list[Event]:
-        """The latest events that the node still has, oldest first."""
+        """Return the latest events that the node still has, oldest first."""
         rows = (row for page in fetch_event_pages(self._http) for row in page.events)
         return parse_known_events(deque(rows, maxlen=max(0, limit)))
 
     def since(self, seq: int, limit: int = 100) -> list[Event]:
-        """The first events of state transitions after `seq`, oldest first; PreconditionError if some are gone."""
+        """Return the first events of state transitions after `seq`, oldest first.
+
+        Raises PreconditionError if some are gone.
+        """
         page = self._http.get(STREAM, EventPage, {"since": seq, "limit": limit})
         if page.gap:
             raise PreconditionError(
@@ -114,17 +119,17 @@ class RemoteRouter(BaseRouter):
         return [event for event in parse_known_events(page.events) if event.seq is not None]
 
     def dead_letters(self) -> list[DeadLetter]:
-        """The latest events for which a handler of this process failed, oldest first."""
+        """Return the latest events for which a handler of this process failed, oldest first."""
         follower = self._follower
         return [] if follower is None else follower.run_on_router_thread(lambda router: router.dead_letters())
 
     def subscribers(self) -> list[SubscriberStatus]:
-        """The status of every subscriber of this process."""
+        """Return the status of every subscriber of this process."""
         follower = self._follower
         return [] if follower is None else follower.run_on_router_thread(lambda router: router.subscribers())
 
     def coordinator_stats(self) -> CoordinatorStats:
-        """Counts of the events that this process has received since its first subscription."""
+        """Return counts of the events that this process has received since its first subscription."""
         if self._follower is None:
             return EMPTY_STATS
         return self._follower.run_on_router_thread(lambda router: router.coordinator_stats())
@@ -139,9 +144,9 @@ Router = EventRouter | RemoteRouter
 
 
 def get_router() -> Router:
-    """The router of the node in this process; without one, that of the node at `p2p_url()`."""
-    here = get_in_process_node()
-    return _get_remote_router(node_http()) if here is None else here.pipeline.router
+    """Return the router of the node in this process or, if there is none, of the node at `p2p_url()`."""
+    node = get_in_process_node()
+    return _get_remote_router(node_http()) if node is None else node.pipeline.router
 
 
 get_event_router = get_event_bus = get_data_event_bus = get_event_coordinator = get_router
@@ -150,8 +155,8 @@ get_event_router = get_event_bus = get_data_event_bus = get_event_coordinator = 
 class _DefaultRouterMeta(type):
     """Metaclass that makes a call of the class without arguments return `get_router()`."""
 
-    def __call__(cls, *values: Any, **named: Any) -> Any:  # noqa: ANN401 - as type.__call__
-        return EventRouter(*values, **named) if values or named else get_router()
+    def __call__(cls, *args: Any, **kwargs: Any) -> Any:  # noqa: ANN401 - as type.__call__
+        return EventRouter(*args, **kwargs) if args or kwargs else get_router()
 
     def __instancecheck__(cls, instance: object) -> bool:
         return isinstance(instance, Router)
@@ -164,21 +169,21 @@ class UnifiedEventCoordinator(EventRouter, metaclass=_DefaultRouterMeta):
 def publish(
     event: Event | EventName, payload: Mapping[str, object] | None = None, source: str | None = None
 ) -> AwaitablePublish:
-    """Publish an event; need not be awaited."""
+    """Publish an event. Awaiting the result is optional."""
     return get_router().publish(event, payload, source)
 
 
 def emit_training_started(config: str, source: str | None = None, **more: object) -> AwaitablePublish:
-    """Publish that a training run of a configuration began; `more` are fields of TRAINING_STARTED."""
+    """Publish that a training run of a configuration began. `more` are fields of TRAINING_STARTED."""
     return publish(DataEventType.TRAINING_STARTED, {"config": config, **more}, source)
 
 
 def emit_training_completed(config: str, source: str | None = None, **more: object) -> AwaitablePublish:
-    """Publish that a training run of a configuration finished; `more` are fields of TRAINING_COMPLETED."""
+    """Publish that a training run of a configuration finished. `more` are fields of TRAINING_COMPLETED."""
     return publish(DataEventType.TRAINING_COMPLETED, {"config": config, **more}, source)
 
 
 @lru_cache(maxsize=ROUTERS_MAX)
 def _get_remote_router(http: NodeClient) -> RemoteRouter:
-    """One router per node, so that all subscriptions share one stream."""
+    """Return the router for a node. It is cached, so that all subscriptions share one stream."""
     return RemoteRouter(http, lambda: datetime.now(UTC).timestamp())

@@ -12,8 +12,8 @@ from p2p.transport.client.node_client import parse_response
 from ringrift_core.errors import RingriftError
 
 POLL_S = 2.0
-OUTAGE_S = 300.0  # for a node to restart while `wait` is following it
-LAG_S = 10.0  # for other nodes to learn of a new experiment
+OUTAGE_S = 300.0  # time that a node gets to restart while `wait` is following it
+LAG_S = 10.0  # time that other nodes get to learn of a new experiment
 
 Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path and JSON body, as in `NodeHttp.request`
 
@@ -29,11 +29,11 @@ class ExperimentClient:
         return self._request_report("POST", "/admin/experiments", request.model_dump(mode="json", exclude_unset=True))
 
     def get(self, experiment: int) -> ExperimentReport:
-        """The progress or the verdict of an experiment."""
+        """Return the progress or the verdict of an experiment."""
         return self._request_report("GET", f"/experiments/{experiment}")
 
     def list(self) -> tuple[ExperimentReport, ...]:
-        """All experiments that the cluster remembers, newest first."""
+        """Return all experiments that the cluster remembers, newest first."""
         return parse_response(ExperimentList, self.send("GET", "/experiments", None)).experiments
 
     def wait(self, experiment: int, on_progress: Callable[[ExperimentReport], None] | None = None) -> ExperimentReport:
@@ -43,7 +43,8 @@ class ExperimentClient:
             try:
                 report = self.get(experiment)
             except RingriftError as error:
-                if time.monotonic() - responded_at > (OUTAGE_S if isinstance(error, NodeUnreachable) else LAG_S):
+                patience_s = OUTAGE_S if isinstance(error, NodeUnreachable) else LAG_S
+                if time.monotonic() - responded_at > patience_s:
                     raise
             else:
                 if report.status is not ExperimentStatus.RUNNING:
@@ -58,7 +59,10 @@ class ExperimentClient:
         return self._request_report("POST", f"/admin/experiments/{experiment}/cancel", {})
 
     def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigChangeResult:
-        """Apply the settings of the winner, or of another variant; `force` if it was not shown to be better."""
+        """Apply the settings of the winner, or of another variant.
+
+        One that was not shown to be better needs `force`.
+        """
         content = self.send("POST", f"/admin/experiments/{experiment}/adopt", {"variant": variant, "force": force})
         return parse_response(ConfigChangeResult, content)
 

@@ -28,24 +28,24 @@ class HealthCheckOrchestrator:
     """Checks the health of nodes."""
 
     async def check_node_health(self, node_id: str) -> NodeHealth:
-        """The health of a node; InvalidArgumentError if it is unknown.
+        """Return the health of a node. Raises InvalidArgumentError if it is unknown.
 
-        This queries the node of this process, or else the one at `p2p_url()`, which knows the other members
-        through gossip, even without a leader.
+        This queries the node of this process, or else the one at `p2p_url()`, which knows the other members through
+        gossip, even without a leader.
         """
         return await asyncio.to_thread(_fetch_node_health, node_id)
 
 
 def get_health_check_orchestrator() -> HealthCheckOrchestrator:
-    """Health checks of the cluster that the node is in."""
+    """Return an object that checks the health of the cluster's nodes."""
     return HealthCheckOrchestrator()
 
 
 def _fetch_node_health(node_id: str) -> NodeHealth:
     http = node_http()
-    own = http.get("/health", HealthResponse, ok_statuses=(503,))
-    if own.node_id == node_id:
-        return _health_from_self_report(node_id, own)
+    own_health = http.get("/health", HealthResponse, ok_statuses=(503,))
+    if own_health.node_id == node_id:
+        return _health_from_self_report(node_id, own_health)
     rows = {row.node_id: row for row in http.get("/nodes", NodesResponse).nodes}
     if node_id not in rows:
         names = ", ".join(sorted(rows))
@@ -54,10 +54,11 @@ def _fetch_node_health(node_id: str) -> NodeHealth:
 
 
 def _health_from_gossip(row: NodeRow) -> NodeHealth:
-    """The health of another node, from gossip; nodes of version 0.1.0 report only that they are alive."""
+    """Return the health of another node, from gossip. Nodes of version 0.1.0 report only that they are alive."""
     node = row.node_id
     if not row.alive:
-        return NodeHealth(node=node, status="unhealthy", reasons=("not alive", *([row.unfit] if row.unfit else [])))
+        reasons = ("not alive", row.unfit) if row.unfit else ("not alive",)
+        return NodeHealth(node=node, status="unhealthy", reasons=reasons)
     if row.health is None:
         return NodeHealth(node=node, status="unknown", reasons=("alive; query that node directly for its health",))
     label, _, cause = row.health.partition(": ")
@@ -68,6 +69,6 @@ def _health_from_gossip(row: NodeRow) -> NodeHealth:
 def _health_from_self_report(node: str, health: Health) -> NodeHealth:
     if health.status == "failing":
         return NodeHealth(node=node, status="unhealthy", reasons=(*health.reasons, *health.degraded))
-    halted = ("halted: not starting any jobs",) if health.status == "halted" else ()
-    reasons = (*halted, *health.degraded)
+    halt_reasons = ("halted: not starting any jobs",) if health.status == "halted" else ()
+    reasons = (*halt_reasons, *health.degraded)
     return NodeHealth(node=node, status="degraded" if reasons else "healthy", reasons=reasons)

@@ -17,7 +17,7 @@ from p2p.client.documented import CLASSES, DEPRECATED, EXPORTS, IMPORTS, MODULES
 
 
 def _index_by_module(rows: Iterable[NameMapping]) -> dict[str, NameMapping]:
-    """The rows that are files in `app/`, by dotted name."""
+    """Return the rows that are files in `app/`, by dotted name."""
     files = (row for row in rows if row.documented_name.startswith("app/"))
     return {row.documented_name.removesuffix(".py").replace("/", "."): row for row in files}
 
@@ -35,23 +35,23 @@ class AliasImporter(MetaPathFinder, Loader):
     def find_spec(
         self, fullname: str, _path: Sequence[str] | None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """The spec of an alias or of a package above one; None for all other modules."""
+        """Return the spec of an alias or of a package above one. Returns None for all other modules."""
         if not fullname.startswith(self._prefix):
             return None
         is_package = any(alias.startswith(f"{fullname}.") for alias in ALIASES)
         return ModuleSpec(fullname, self, is_package=is_package) if is_package or fullname in ALIASES else None
 
     def exec_module(self, module: ModuleType) -> None:
-        """Fill an alias; ImportError for a module without an equivalent, and a warning for a deprecated one."""
+        """Fill an alias module. Warns if it is deprecated, and raises ImportError if it has no equivalent."""
         name = module.__name__
         if row := MODULE_ROWS.get(name):
             if not row.available:
                 raise ImportError(f"{name} has no equivalent in this version: {row.replacement}", name=name)
             if row in DEPRECATED:
                 warnings.warn(f"{name} is deprecated; use {row.replacement}", DeprecationWarning, stacklevel=2)
-        exported = [entry.short_name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.short_name}"]
+        names = [entry.short_name for entry in IMPORTS if entry.documented_name == f"{name}.{entry.short_name}"]
         resolve = partial(_resolve_alias_attribute, name)
-        vars(module).update(__all__=exported, __getattr__=resolve, __dir__=exported.copy)
+        vars(module).update(__all__=names, __getattr__=resolve, __dir__=names.copy)
 
 
 def install_alias_import_hook(package: str) -> None:
@@ -60,7 +60,7 @@ def install_alias_import_hook(package: str) -> None:
 
 
 def _resolve_alias_attribute(module: str, name: str) -> object:
-    """A name of `p2p.client`. Every alias has them all, because the original modules re-export many."""
+    """Look up a name in `p2p.client`. Every alias has all names, because the original modules re-export many."""
     if name in EXPORTS or any(row.short_name == name for row in IMPORTS):
         return getattr(client, name)
     for row in CLASSES:

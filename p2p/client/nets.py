@@ -28,8 +28,8 @@ from ringrift_core.storage import write_atomic
 
 CHUNK_BYTES_MIN = 16 << 10
 RETRY_S = 1.0
-RETRIES_MAX = 30  # in a row; enough for an election
-TRANSIENT = frozenset({408, 503})  # HTTP statuses
+RETRIES_MAX = 30  # consecutive retries of a request; enough to outlast an election
+TRANSIENT = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.SERVICE_UNAVAILABLE})
 
 Response = TypeVar("Response", bound=BaseModel)
 
@@ -42,10 +42,10 @@ class NetClient:
         self._show_progress = show_progress
 
     def upload(self, path: Path, game: str | None = None, name: str | None = None, note: str | None = None) -> ModelRow:
-        """Add a local file to the cluster; by default it is named after the file."""
+        """Add a local file to the cluster. By default it is named after the file."""
         label = {"default_name": _to_valid_unicode(path.stem), **_validate_label_fields(name, note)}
-        sent = self.upload_without_adding(path, game)
-        return self._add_to_cluster({"game": sent.game, "model_path": sent.model_path, **label})
+        upload = self.upload_without_adding(path, game)
+        return self._add_to_cluster({"game": upload.game, "model_path": upload.model_path, **label})
 
     def add_bundled(self, bundled: str, game: str, name: str | None = None, note: str | None = None) -> ModelRow:
         """Add one of the nets that come with the node's release to the cluster."""
@@ -64,6 +64,7 @@ class NetClient:
                 filename = _to_valid_unicode(path.name)
                 body = {"filename": filename, "size_bytes": size_bytes, "game": game, "sha256": sha256}
                 upload = self._request("POST", "/admin/uploads", UploadStatus, body)
+
                 route = f"/admin/uploads/{upload.id}"
                 try:
                     self._send_chunks(route, file, upload.received_bytes, size_bytes)
@@ -78,12 +79,16 @@ class NetClient:
             raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
 
     def _send_chunks(self, route: str, file: BinaryIO, offset: int, size_bytes: int) -> None:
-        """After a failure the chunks get smaller, because a slow link or a proxy's limit may be the cause."""
+        """Send a file from `offset` on.
+
+        After a failure the chunks get smaller, because a slow link or a proxy's limit may be the cause.
+        """
         chunk_bytes = CHUNK_BYTES_MAX
         while offset < size_bytes:
             self._show_progress(f"uploading: {offset / size_bytes:.0%} of {size_bytes / 1e6:,.1f} MB")
             file.seek(offset)
-            if not (chunk := file.read(chunk_bytes)):
+            chunk = file.read(chunk_bytes)
+            if not chunk:
                 raise StorageError(f"{file.name} changed during the upload; upload it again")
             send = self._request if chunk_bytes > CHUNK_BYTES_MIN else self._request_with_retries
             try:
@@ -95,19 +100,21 @@ class NetClient:
 
     def _add_to_cluster(self, body: Mapping[str, object]) -> ModelRow:
         self._show_progress("adding the net to the cluster")
-        while (model := self._request_with_retries("POST", "/admin/models", NetTransferStatus, body).model) is None:
+        while True:
+            transfer = self._request_with_retries("POST", "/admin/models", NetTransferStatus, body)
+            if transfer.model is not None:
+                return transfer.model
             time.sleep(RETRY_S)
-        return model
 
     def find(self, net: str, game: str | None = None, preferred_games: Collection[str] = ()) -> ModelRow:
-        """The net with a name, a role, a version such as `v3`, or a digest that starts with these digits."""
+        """Find a net by its name, its role, a version such as `v3`, or the first digits of its digest."""
         if DIGEST_PREFIX.fullmatch(net):
             return self._request("GET", f"/models/{net}", ModelRow)
         query = "" if game is None else f"?game={ConfigKey.parse_typed(game)}"
         return resolve_net(self._request("GET", f"/models{query}", ModelsResponse).models, net, preferred_games)
 
     def set_label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
-        """Set the name or the note of a net; "" removes it."""
+        """Set the name or the note of a net. "" removes it."""
         return self._request("POST", f"/admin/models/{sha256}/label", ModelRow, _validate_label_fields(name, note))
 
     def fetch_to_node(self, sha256: str) -> None:
@@ -136,31 +143,36 @@ class NetClient:
         return True
 
     def run_dry_gauntlet(self, model_path: str, game: str, gauntlet_games: int | None = None) -> PromotionResult:
-        """Have the cluster play the gauntlet of a net that is on the node, and wait for it; nothing is promoted."""
+        """Have the cluster play the gauntlet of a net that is on the node, and wait for it. Nothing is promoted."""
         net = self.add_node_file(model_path, game)
         if net.role == "champion":
             reason = f"{net.sha256[:16]} is already champion"
             return PromotionResult(game=game, promoted=False, dry_run=True, failure_reason=reason)
+
         body = {"gauntlet_games": gauntlet_games}
         job_id = self._request_with_retries("POST", f"/admin/models/{net.sha256}/dry-run", QueuedJobResponse, body).job
-        # Another node responds with 404 until it has applied the leader's command.
-        while (job := self._request_with_retries("GET", f"/jobs/{job_id}", JobResponse, also=404)).ended_at is None:
+        while True:
+            # Another node responds with 404 until it has applied the leader's command.
+            job = self._request_with_retries("GET", f"/jobs/{job_id}", JobResponse, retry_status=HTTPStatus.NOT_FOUND)
+            if job.ended_at is not None:
+                break
             self._show_progress(f"{job_id}: {job.why}")
             time.sleep(RETRY_S)
+
         if job.outcome is None:
             raise RingriftError(f"{job_id} ended without a result: {job.why}")
         task = GauntletTask.model_validate(job.spec, extra="ignore")
         return dry_run_result(task, GauntletOutcome.model_validate(job.outcome, extra="ignore"))
 
     def _request_with_retries(
-        self, method: str, path: str, schema: type[Response], body: RequestBody = None, also: int = 0
+        self, method: str, path: str, schema: type[Response], body: RequestBody = None, retry_status: int = 0
     ) -> Response:
-        """Repeat an idempotent request after transient errors, and after the status `also`."""
+        """Send an idempotent request, and repeat it after transient errors and after `retry_status`."""
         for _ in range(RETRIES_MAX):
             try:
                 return self._request(method, path, schema, body)
             except RingriftError as error:
-                if not _is_transient_error(error) and getattr(error, "status", None) != also:
+                if not _is_transient_error(error) and getattr(error, "status", None) != retry_status:
                     raise
                 self._show_progress(f"retrying: {error}")
             time.sleep(RETRY_S)
@@ -171,14 +183,14 @@ class NetClient:
 
 
 def _validate_label_fields(name: str | None, note: str | None) -> dict[str, object]:
-    """Checked here too, so that a mistake is reported before a long upload."""
+    """Validate a name and a note as the node will, so that a mistake is reported before a long upload."""
     if note is not None and len(note) > NOTE_CHARS_MAX:
         raise InvalidArgumentError(f"a note can have at most {NOTE_CHARS_MAX} characters, but this one has {len(note)}")
     return {"name": None if name is None else normalize_name(name), "note": note}
 
 
 def _to_valid_unicode(filename: str) -> str:
-    """File names need not be valid Unicode, but JSON must be."""
+    """Replace invalid characters. File names need not be valid Unicode, but JSON must be."""
     return filename.encode(errors="replace").decode()
 
 

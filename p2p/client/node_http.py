@@ -40,9 +40,9 @@ class NodeHttp(NodeClient):
     url_advice: str = "set RINGRIFT_P2P_URL to its address"  # advice in errors if no node is at the URL
 
     def __post_init__(self) -> None:
-        """ConfigError for a token that cannot be sent in a header."""
-        text = self.token
-        if text is not None and (not text.isascii() or not text.isprintable() or " " in text):
+        """Raise ConfigError for a token that cannot be sent in a header."""
+        token = self.token
+        if token is not None and (not token.isascii() or not token.isprintable() or " " in token):
             raise ConfigError(f"{TOKEN} is not a valid token; set it to the node's token, on a single line")
 
     @property
@@ -119,5 +119,5 @@ def node_http() -> NodeClient:
 
 
 def quote_path_segment(text: str) -> str:
-    """A string escaped as one segment of a path."""
+    """Escape a string as one segment of a URL's path."""
     return quote(text, safe="")

@@ -16,12 +16,12 @@ class NotYet:
         self._name = name
         self._replacement = meanwhile
 
-    def __call__(self, *_values: object, **_named: object) -> NoReturn:
+    def __call__(self, *_args: object, **_kwargs: object) -> NoReturn:
         """Raise NotYetAvailable."""
         raise self._unavailable_error()
 
     def __getattr__(self, name: str) -> NoReturn:
-        if name.startswith("__"):  # what Python itself looks for
+        if name.startswith("__"):  # Python itself probes for special attributes
             raise AttributeError(name)
         raise self._unavailable_error()
 
@@ -33,5 +33,5 @@ class NotYet:
 
 
 def not_available_error(name: str, replacement: str) -> NotYetAvailable:
-    """The exception for a documented name that is not available yet."""
+    """Return the exception for a documented name that is not available yet."""
     return NotYetAvailable(f"{name} is not available in this version; use this instead: {replacement}")

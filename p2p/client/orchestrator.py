@@ -34,7 +34,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import write_atomic
 
 POLL_S = 0.5
-REPLICATION_S = 10.0  # for other nodes to learn of a job that the leader has queued
+REPLICATION_S = 10.0  # time that other nodes get to learn of a job that the leader has queued
 
 Config = str | ConfigKey | Mapping[str, object]
 
@@ -43,27 +43,29 @@ class JobManager:
     """Starts jobs. NodeRefusal says why a node cannot run one."""
 
     def run_gpu_selfplay_job(self, node: object, config: Config) -> str:
-        """Queue `num_games` games (default 100) on a node, on its GPU if it has one; returns the job id."""
+        """Queue `num_games` games (default 100) on a node, on its GPU if it has one. Returns the job id."""
         return _enqueue_job("/admin/selfplay", node, config)
 
     def run_training(self, node: object, config: Config) -> str:
-        """Queue a training run on a node; returns the job id. InvalidArgumentError if there are too few games.
+        """Queue a training run on a node. Returns the job id. Raises InvalidArgumentError if there are too few games.
 
         With the option `size` the net grows to that size.
         """
         return _enqueue_job("/admin/train", node, config)
 
     def wait_for_job(self, job: str, timeout: float | None = None) -> JobResponse:
-        """Wait until a job has ended, and return it; TimeoutError after `timeout` seconds."""
-        began = time.monotonic()
-        while (details := fetch_job(job)).ended_at is None:
-            if timeout is not None and time.monotonic() - began >= timeout:
+        """Wait until a job has ended, and return it. Raises TimeoutError after `timeout` seconds."""
+        started_at = time.monotonic()
+        while True:
+            details = fetch_job(job)
+            if details.ended_at is not None:
+                return details
+            if timeout is not None and time.monotonic() - started_at >= timeout:
                 raise TimeoutError(f"{job} has not ended after {timeout:g} s: {details.why}")
             time.sleep(POLL_S)
-        return details
 
     def cleanup_completed_jobs(self) -> tuple[str, ...]:
-        """Delete the node's folders of finished jobs, except the latest ones; returns their names."""
+        """Delete the node's folders of finished jobs, except the latest ones. Returns their names."""
         return node_http().post("/admin/jobs/cleanup", CleanupResponse, {}).removed
 
 
@@ -71,11 +73,11 @@ class SelfplayScheduler:
     """Shows the selfplay that the leader plans for a node."""
 
     def pick_weighted_config(self, node: object = None) -> str | None:
-        """The configuration that a node should play next; None if all games are paused."""
+        """Return the configuration that a node should play next. Returns None if all games are paused."""
         return _fetch_node_schedule(node).next_config
 
     def get_hybrid_job_targets(self, node: object = None) -> SelfplayJobTargets:
-        """How many selfplay jobs a node should run on its GPUs and on its other cores."""
+        """Return how many selfplay jobs a node should run on its GPUs and on its other cores."""
         schedule = _fetch_node_schedule(node)
         return SelfplayJobTargets(gpu=schedule.gpu_jobs, cpu=schedule.cpu_jobs)
 
@@ -84,21 +86,28 @@ class TrainingCoordinator:
     """Starts training runs and promotes their nets."""
 
     def dispatch_training_job(self, config_key: Config, node: object = None) -> str:
-        """The same as `JobManager.run_training`."""
+        """Queue a training run, as `JobManager.run_training` does."""
         return JobManager().run_training(node, config_key)
 
     def handle_training_completion(self, job: str | JobResponse | TrainingCompleted) -> PromotionResult:
         """Wait for a training run, have its net play the gauntlet, and promote it if it passes.
 
-        A net that already has a verdict is not tested again. PreconditionError if the job ends without a net.
+        A net that already has a verdict is not tested again. Raises PreconditionError if the job ends without a net.
         """
-        job_id = job if isinstance(job, str) else job.id if isinstance(job, JobResponse) else job.job_id
+        job_id: str | None
+        if isinstance(job, str):
+            job_id = job
+        elif isinstance(job, JobResponse):
+            job_id = job.id
+        else:
+            job_id = job.job_id
         if job_id is None:
             raise InvalidArgumentError(
                 "the event has no job_id; for a net that was trained elsewhere, use trigger_promotion"
             )
         if fetch_job(job_id).kind != "training":
             raise InvalidArgumentError(f"{job_id} is not a training job")
+
         run = JobManager().wait_for_job(job_id)
         if run.outcome is None:
             raise PreconditionError(f"{job_id} ended without a net: {run.why}")
@@ -107,15 +116,17 @@ class TrainingCoordinator:
 
 
 class RemoteNodeSelector:
-    """Shows how the leader ranks the nodes for a `selfplay` or `training` job; default: of the first game."""
+    """Shows how the leader ranks the nodes for a `selfplay` or `training` job, by default one of the first game."""
 
     def rank_nodes(self, kind: str = "selfplay", config_key: str | None = None) -> tuple[NodeScoreAndPlan, ...]:
-        """All nodes, the best first."""
-        query = {"kind": kind} | ({} if config_key is None else {"game": config_key})
+        """Return all nodes, the best first."""
+        query = {"kind": kind}
+        if config_key is not None:
+            query["game"] = config_key
         return node_http().get("/admin/scheduling", NodeRankingResponse, query).nodes
 
     def select_best_node(self, kind: str = "selfplay", config_key: str | None = None) -> str | None:
-        """The id of the best node; None if no node can take the job."""
+        """Return the id of the best node. Returns None if no node can take the job."""
         return next((node.node_id for node in self.rank_nodes(kind, config_key) if not node.unfit), None)
 
 
@@ -123,11 +134,11 @@ class StateManager:
     """Reads the replicated state. The cluster itself stores every change before it takes effect."""
 
     def get_cluster_epoch(self) -> int:
-        """A number that grows with every new leader."""
+        """Return a number that grows with every new leader."""
         return node_http().get("/status", NodeStatus).epoch
 
     def load_state(self) -> dict[str, object]:
-        """The current state, for inspection: its fields may change between releases."""
+        """Return the current state, for inspection: its fields may change between releases."""
         state: dict[str, object] = json.loads(node_http().request("GET", "/admin/state"))
         return state
 
@@ -150,12 +161,12 @@ class P2POrchestrator:
 
 
 def unretire(node: object) -> MemberActionProgress:
-    """Let a drained or paused node accept jobs again; one that was only offline does so by itself."""
+    """Let a drained or paused node accept jobs again. One that was only offline does so by itself."""
     return node_http().post(f"/admin/nodes/{quote_path_segment(_parse_node_id(node))}/resume", MemberActionProgress, {})
 
 
 def fetch_job(job: str) -> JobResponse:
-    """A job in detail, also one that was queued a moment ago."""
+    """Fetch the details of a job. If the node does not know the job yet, wait up to REPLICATION_S for it."""
     deadline = time.monotonic() + REPLICATION_S
     while True:
         try:

@@ -27,7 +27,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 RINGRIFT = (sys.executable, "-P", "-c", "from p2p.cli.main import main; main()")
 PROMOTE = (*RINGRIFT, "promote", "--dry-run", "--json")
-POLL_S = 2.0  # between two polls of a job
+POLL_S = 2.0  # pause between two polls of a job
 
 ResultT = TypeVar("ResultT", PromotionResult, SyncResponse, JobResponse, ExportResponse)
 
@@ -48,9 +48,9 @@ async def trigger_data_sync(
     """Fetch the games that this node lacks from other nodes."""
     del iteration
     started = monotonic()
-    found = await SyncFacade().sync_games(str(ConfigKey(board_type, num_players)))
-    error = None if found.success else "; ".join(found.problems) or "the node is still fetching files"
-    return ActionResult(found.success, monotonic() - started, error, found)
+    response = await SyncFacade().sync_games(str(ConfigKey(board_type, num_players)))
+    error = None if response.success else "; ".join(response.problems) or "the node is still fetching files"
+    return ActionResult(response.success, monotonic() - started, error, response)
 
 
 async def trigger_npz_export(
@@ -72,7 +72,10 @@ async def trigger_npz_export(
 async def trigger_training(
     board_type: str, num_players: int, iteration: int = 0, *, monotonic: Callable[[], float] = time.monotonic
 ) -> ActionResult[JobResponse]:
-    """Train a net now, whether or not enough new games have arrived; NodeRefusal if a training run is under way."""
+    """Train a net now, whether or not enough new games have arrived.
+
+    Raises NodeRefusal if a training run is under way.
+    """
     del iteration
     started = monotonic()
     body = {"board_type": board_type, "num_players": num_players}
@@ -98,14 +101,18 @@ async def trigger_evaluation(
 ) -> ActionResult[PromotionResult]:
     """Play the gauntlet that a net would have to pass now, in a separate process, and promote nothing.
 
-    Runs `ringrift promote --dry-run` for the node in this folder, or in this process. RingriftError if it cannot play.
+    Runs `ringrift promote --dry-run` for the node in this folder, or in this process. Raises RingriftError if it cannot
+    play.
     """
     del iteration
     started = monotonic()
     node = get_in_process_node()
     args = ["--model", model_path, "--board-type", board_type, "--num-players", str(num_players)]
-    args += [] if gauntlet_games is None else ["--games", str(gauntlet_games)]
-    args += [] if node is None else ["--data-dir", str(node.folder)]
+    if gauntlet_games is not None:
+        args += ["--games", str(gauntlet_games)]
+    if node is not None:
+        args += ["--data-dir", str(node.folder)]
+
     process = await asyncio.create_subprocess_exec(  # noqa: TID251 - the command needs the admin token
         *PROMOTE, *args, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
@@ -115,6 +122,7 @@ async def trigger_evaluation(
     finally:
         if process.returncode is None:
             process.terminate()
+
     try:
         result = PromotionResult.model_validate_json(out)
     except ValidationError:
@@ -132,7 +140,7 @@ async def trigger_promotion(
     iteration: int = 0,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> ActionResult[PromotionResult]:
-    """Evaluate a net and promote it if it passes; errors as `PromotionController.evaluate_and_promote`."""
+    """Evaluate a net and promote it if it passes. Raises the errors of `PromotionController.evaluate_and_promote`."""
     del iteration
     started = monotonic()
     result = await PromotionController().evaluate_and_promote(model_path, board_type, num_players, gauntlet_games)

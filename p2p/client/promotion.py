@@ -13,7 +13,7 @@ from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
-VERDICT_S = 25 * 3600.0  # for a gauntlet, with the time that it is queued
+VERDICT_S = 25 * 3600.0  # time limit for a gauntlet, including its time in the queue
 
 
 class PromotionController:
@@ -21,13 +21,14 @@ class PromotionController:
 
     @classmethod
     def get_instance(cls) -> Self:
-        """The same as calling the class."""
+        """Create a controller, as calling the class does."""
         return cls()
 
     @property
     def last_evaluation(self) -> PromotionResult | None:
         """The result of the latest finished gauntlet, whoever requested it."""
-        if (pipeline := node_on_this_thread()) is not None:
+        pipeline = node_on_this_thread()
+        if pipeline is not None:
             return pipeline.promotion.last_evaluation
         return node_http().get(PROMOTE_PATH, PromotionsResponse).last_evaluation
 
@@ -36,14 +37,14 @@ class PromotionController:
     ) -> PromotionResult:
         """Evaluate a net of the node's `models/` in a gauntlet, wait for the result, and promote the net if it passes.
 
-        RulesError for invalid arguments, StorageError if the file is missing, BusyError if too many requests are
+        Raises RulesError for invalid arguments, StorageError if the file is missing, BusyError if too many requests are
         waiting.
         """
         key = ConfigKey(board_type, num_players)
         return await _promote_and_wait(PromotionRequest.from_key(key, model_path, gauntlet_games=gauntlet_games))
 
     async def force(self, model_path: str, board_type: str, num_players: int, reason: str) -> PromotionResult:
-        """Promote a net without any games, even if it is blocked; errors as `evaluate_and_promote`."""
+        """Promote a net without any games, even if it is blocked. Raises the errors of `evaluate_and_promote`."""
         key = ConfigKey(board_type, num_players)
         return await _promote_and_wait(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
 

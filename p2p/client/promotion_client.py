@@ -36,10 +36,11 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
 PROMOTE_PATH = "/admin/promote"
-POLL_S = 1.0  # between two polls
+POLL_S = 1.0  # pause between two polls
 FAILED_POLLS_MAX = 30  # failed polls in a row, after which the last error is raised
-NOT_FOUND, UNAVAILABLE = 404, 503  # HTTP status of an unknown request, and while there is no leader
-REQUEST_S = 60.0  # for a response: the leader may have to write the command and install a net first
+NOT_FOUND = 404  # HTTP status for an unknown request
+UNAVAILABLE = 503  # HTTP status while there is no leader
+REQUEST_S = 60.0  # time limit for a response: the leader may have to write the command and install a net first
 
 ShowMessage = Callable[[str], None]  # prints a message
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
@@ -49,7 +50,7 @@ class NodeCaller(Protocol):
     """Sends requests to one node."""
 
     async def __call__(self, method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        """Send a request; returns the JSON object of the response."""
+        """Send a request. Returns the JSON object of the response."""
 
 
 def make_promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient":
@@ -107,53 +108,56 @@ class PromotionClient:
         return _parse_response(await self._call_node("POST", PROMOTE_PATH, body), PromotionTicket)
 
     async def _refresh_ticket(self, ticket: PromotionTicket) -> PromotionTicket | None:
-        """The request as the leader has it now; None if it does not know it."""
+        """Fetch the current state of a ticket. Returns None if the leader does not know the request."""
         try:
-            found = _parse_response(await self._call_node("GET", f"{PROMOTE_PATH}/{ticket.number}"), PromotionTicket)
+            current_ticket = _parse_response(
+                await self._call_node("GET", f"{PROMOTE_PATH}/{ticket.number}"), PromotionTicket
+            )
         except RequestError as error:
             if error.status != NOT_FOUND:
                 raise
             return None
         # A small number is a position at one leader, so after an election it may belong to another request.
-        same = ticket.number >= NUMBER_MIN or found.request.model_path == ticket.request.model_path
-        return found if same else None
+        is_same_request = ticket.number >= NUMBER_MIN or current_ticket.request.model_path == ticket.request.model_path
+        return current_ticket if is_same_request else None
 
     async def fetch_gauntlet_plan(self, request: PromotionRequest) -> DryRunGauntletPlan:
-        """The gauntlet that a new net would have to pass now."""
+        """Return the gauntlet that a new net would have to pass now."""
         body = request.model_dump(include={"board_type", "num_players", "gauntlet_games"}) | {"dry_run": True}
-        return _parse_response((await self._call_node("POST", PROMOTE_PATH, body)).get("plan"), DryRunGauntletPlan)
+        response = await self._call_node("POST", PROMOTE_PATH, body)
+        return _parse_response(response.get("plan"), DryRunGauntletPlan)
 
     async def roll_back(self, request: RollbackRequest) -> RollbackResult:
-        """Make a former champion champion again."""
+        """Restore a former champion."""
         body = request.model_dump(exclude_none=True)
         return _parse_response(await self._call_node("POST", "/admin/rollback", body), RollbackResult)
 
     async def last_evaluation(self) -> PromotionResult | None:
-        """The result of the latest gauntlet that was finished; None if there is none."""
-        found = (await self._call_node("GET", PROMOTE_PATH)).get("last_evaluation")
-        return None if found is None else _parse_response(found, PromotionResult)
+        """Return the result of the latest gauntlet that was finished. Returns None if there is none."""
+        evaluation = (await self._call_node("GET", PROMOTE_PATH)).get("last_evaluation")
+        return None if evaluation is None else _parse_response(evaluation, PromotionResult)
 
     async def wait_until_installed(self, game: ConfigKey, sha256: str, timeout_s: float) -> str:
-        """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them.
+        """Wait until all online nodes have installed a champion, or time is up. Returns a line that lists them.
 
-        RingriftError, with the node's message, if the net is not champion.
+        Raises RingriftError, with the node's message, if the net is not champion.
         """
         net = {"model_path": model_path_for_digest(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
             response = await self._call_node("POST", "/admin/distribute-model", net)
-            found = _parse_response(response, ChampionInstallsResponse)
+            installs = _parse_response(response, ChampionInstallsResponse)
             status = await self._call_node("GET", "/status")
-            others = status.get("alive_peers")
-            alive = {str(status.get("node_id")), *map(str, others if isinstance(others, list) else [])}
-            late = tuple(node for node in found.missing if node in alive)
-            if not late or asyncio.get_running_loop().time() >= deadline:
-                offline = [node for node in found.missing if node not in alive]
-                awaited = tuple(describe_nodes_missing_net(late, found.awaited))
+            peers = status.get("alive_peers")
+            live_nodes = {str(status.get("node_id")), *map(str, peers if isinstance(peers, list) else [])}
+            late_nodes = tuple(node for node in installs.missing if node in live_nodes)
+            if not late_nodes or asyncio.get_running_loop().time() >= deadline:
+                offline_nodes = [node for node in installs.missing if node not in live_nodes]
+                late_reports = tuple(describe_nodes_missing_net(late_nodes, installs.awaited))
                 parts = (
-                    ("installed on", found.nodes),
-                    (f"not installed within {timeout_s:g} s on", awaited),
-                    ("not installed on nodes that are not responding:", offline),
+                    ("installed on", installs.nodes),
+                    (f"not installed within {timeout_s:g} s on", late_reports),
+                    ("not installed on nodes that are not responding:", offline_nodes),
                 )
                 return "; ".join(f"{label} {', '.join(names)}" for label, names in parts if names)
             await asyncio.sleep(POLL_S)

@@ -29,9 +29,9 @@ class RollbackManager:
     """Rolls champions back. A model id is a configuration, such as square8_2p."""
 
     def __init__(self, registry: ModelRegistry | None = None, thresholds: RollbackThresholds | None = None) -> None:
-        """`thresholds` apply to this object's `should_rollback`; automatic rollbacks follow the `rollback` settings.
+        """Create a manager whose `should_rollback` applies `thresholds`.
 
-        `registry` is ignored, because the node uses its own.
+        Automatic rollbacks still follow the `rollback` settings. `registry` is ignored, because the node uses its own.
         """
         self._registry = registry
         self._thresholds = thresholds
@@ -39,7 +39,8 @@ class RollbackManager:
     def should_rollback(self, model_id: str) -> tuple[bool, str]:
         """Whether the champion should be rolled back, and why or why not."""
         key = str(ConfigKey.parse(model_id))
-        if (pipeline := node_on_this_thread()) is not None:
+        pipeline = node_on_this_thread()
+        if pipeline is not None:
             return pipeline.rollback.should_rollback(key, self._thresholds)
         query = {} if self._thresholds is None else asdict(self._thresholds)
         response = node_http().get(f"{ROUTE}/{key}", ShouldRollbackResponse, query)
@@ -50,13 +51,15 @@ class RollbackManager:
     def rollback_model(
         self, model_id: str, to_version: int | None = None, reason: str = DEFAULT_REASON, to_sha256: str | None = None
     ) -> RollbackResult:
-        """Make a former champion champion again, by default the previous one; the net that it replaces is blocked.
+        """Restore a former champion, by default the previous one, and block the net that it replaces.
 
-        InvalidArgumentError if `to_version` is unknown or may mean two nets; `to_sha256` selects one by its digest.
+        Raises InvalidArgumentError if `to_version` is unknown or may mean two nets; `to_sha256` selects one by its
+        digest.
         """
         key = str(ConfigKey.parse(model_id))
         body = {"model_id": key, "to_version": to_version, "reason": reason}
-        body |= {} if to_sha256 is None else {"to_sha256": to_sha256}
+        if to_sha256 is not None:
+            body["to_sha256"] = to_sha256
         try:
             return node_http().post(ROUTE, RollbackResult, body)
         except NodeRefusal as refusal:
@@ -65,24 +68,25 @@ class RollbackManager:
             return RollbackResult(model_id=key, success=False, reason=reason, failure_reason=str(refusal))
 
     def get_rollback_history(self, model_id: str | None = None, limit: int | None = None) -> tuple[RollbackEvent, ...]:
-        """Rollbacks, newest first, of one configuration or of all, from the latest hundred."""
+        """Return the rollbacks of one game or of all, newest first. Only the cluster's latest hundred are searched."""
         key = None if model_id is None else str(ConfigKey.parse(model_id))
-        found = node_http().get(ROUTE, RollbacksResponse).rollbacks
-        return tuple(event for event in found if key in {None, event.model_id})[:limit]
+        events = node_http().get(ROUTE, RollbacksResponse).rollbacks
+        return tuple(event for event in events if key in {None, event.model_id})[:limit]
 
     def set_baseline(self, model_id: str, metrics: Mapping[str, object]) -> None:
-        """Record metrics of the production net at the time of its promotion; `elo` counts on every node."""
+        """Record metrics of the production net at the time of its promotion. `elo` counts on every node."""
         key = str(ConfigKey.parse(model_id))
         node_http().post(f"{ROUTE}/{key}/baseline", RollbackBaselineResponse, {"metrics": dict(metrics)})
 
 
 def _require_same_thresholds(thresholds: Mapping[str, float]) -> None:
-    """Nodes of earlier releases apply their own thresholds; InvalidArgumentError if those differ."""
+    """Raise InvalidArgumentError if the node's thresholds differ. Nodes of earlier releases apply only their own."""
     section = node_http().get("/config", ConfigResponse).settings["rollback"]
     settings = RollbackSettings.model_validate(section, extra="ignore")
     for name, value in thresholds.items():
-        if (configured := getattr(settings, name)) != value:
+        node_value = getattr(settings, name)
+        if node_value != value:
             raise InvalidArgumentError(
-                f"the threshold {name} is {value:g}, but the node uses {configured:g}; set "
+                f"the threshold {name} is {value:g}, but the node uses {node_value:g}; set "
                 f"rollback.{name} on the node, or upgrade it"
             )

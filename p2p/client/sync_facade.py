@@ -29,13 +29,13 @@ class SyncFacade:
     """Makes a node fetch shards, nets and gauntlets from other nodes."""
 
     async def sync_games(self, config_key: str | None = None) -> SyncResponse:
-        """Fetch shards, always of all configurations; RulesError if `config_key` is invalid."""
+        """Fetch shards, always of all configurations. Raises RulesError if `config_key` is invalid."""
         if config_key is not None:
             ConfigKey.parse(config_key)
         return await sync("games")
 
     async def sync_models(self, model_path: str | None = None, strategy: str | None = None) -> SyncResponse:
-        """Fetch champions and their gauntlets; RulesError if `model_path` is not the name of a production net.
+        """Fetch champions and their gauntlets. Raises RulesError if `model_path` is not the name of a production net.
 
         A `strategy` applies to that net on all nodes that do not have it yet.
         """
@@ -60,21 +60,22 @@ class AutoSyncDaemon:
 
     @classmethod
     def get_instance(cls) -> Self:
-        """An object with these methods."""
+        """Create an instance, as calling the class does."""
         return cls()
 
     async def get_strategy(self) -> SyncStrategy:
-        """The cluster's sync strategy."""
+        """Return the cluster's sync strategy."""
         config = await asyncio.to_thread(node_http().get, "/config/cluster", ClusterConfig)
-        return SyncStrategy(str({setting.key: setting.value for setting in config.settings}[STRATEGY_KEY]))
+        values = {setting.key: setting.value for setting in config.settings}
+        return SyncStrategy(str(values[STRATEGY_KEY]))
 
     async def set_strategy(self, strategy: str) -> None:
-        """Change the cluster's sync strategy; errors as those of `NodeHttp.post`."""
+        """Change the cluster's sync strategy. Raises the errors of `NodeClient.post`."""
         body = {"set": {STRATEGY_KEY: strategy}}
         await asyncio.to_thread(node_http().post, "/admin/config", ConfigChangeResult, body)
 
     async def trigger_urgent_sync(self, config_key: str | None = None) -> SyncResponse:
-        """Fetch shards now; as `SyncFacade.sync_games`."""
+        """Fetch shards now, as `SyncFacade.sync_games` does."""
         return await SyncFacade().sync_games(config_key)
 
 
@@ -82,7 +83,10 @@ class SyncPlanner:
     """Shows what a node will fetch from other nodes, and has it do so now."""
 
     def generate_sync_plan(self, cluster_manifest: object = None) -> SyncPlanResponse:
-        """The files that the node will fetch; it already knows what others hold, so `cluster_manifest` is ignored."""
+        """Return the files that the node will fetch.
+
+        It already knows what others hold, so `cluster_manifest` is ignored.
+        """
         del cluster_manifest
         return node_http().get(SYNC, SyncPlanResponse)
 
@@ -93,7 +97,7 @@ class SyncPlanner:
 
 
 async def sync(what: str = "all") -> SyncResponse:
-    """Fetch `games`, `models` or `all`; errors as those of `NodeHttp.post`."""
+    """Fetch `games`, `models` or `all`. Raises the errors of `NodeClient.post`."""
     if what not in SYNC_TARGETS:
         raise InvalidArgumentError(f"cannot sync {what[:20]!r}; choose games, models or all")
     return await asyncio.to_thread(node_http().post, SYNC, SyncResponse, {"what": what})

@@ -9,7 +9,7 @@ from managers.report.status_records import NodeStatus
 class NodeDisplay(Protocol):
     """Shows people how a node works. No method may block, however slowly they read."""
 
-    live: bool  # whether it changes all the time, or a status now and then is enough
+    live: bool  # True if the display is redrawn continuously, and so needs frequent statuses
 
     def show_outcome(self, outcome: ActivityLine) -> None:
         """Show something that has happened."""

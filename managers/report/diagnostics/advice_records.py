@@ -25,7 +25,7 @@ class Headline(StateRecord):
     """The one sentence that says how the cluster is doing."""
 
     id: Line  # stays the same while the wording of the same thing changes
-    level: Literal["bad", "news", "quiet"]  # a problem that needs a person, an outcome, nothing new
+    level: Literal["bad", "news", "quiet"]  # bad: a problem needs a person; news: an outcome; quiet: nothing new
     text: Line
     second: LongLine = ""  # what is stuck, or the cause
 
@@ -34,10 +34,10 @@ class AdviceRow(StateRecord):
     """One condition, or several similar ones."""
 
     id: Line  # stays the same while the condition lasts
-    level: Literal["bad", "warn"]  # something is stuck, or is slower or less safe than it could be
+    level: Literal["bad", "warn"]  # bad: something is stuck; warn: it is slower or less safe than it could be
     text: Line
     why: LongLine = ""  # the cause and the remedy
-    cost: Line = ""  # "": unknown
+    cost: Line = ""  # what the problem costs; "" if that is unknown
     game: str | None = None
     node: str | None = None
     remedy: RemedyButton | None = None
@@ -46,9 +46,9 @@ class AdviceRow(StateRecord):
 class Advice(StateRecord):
     """How the cluster is doing, and what to do about it, the most costly first."""
 
-    at: float  # of the status that it was made from
+    at: float  # time of the status from which the advice was built
     headline: Headline
     advice: tuple[AdviceRow, ...]
-    more: int  # lines beyond those
+    more: int  # number of rows that were left out
     # suggestions while nothing is wrong; left out if empty, since earlier releases reject the field
     hints: tuple[Line, ...] = Field(default=(), exclude_if=lambda hints: not hints)

@@ -55,14 +55,14 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds
 
-DIGITS_MAX = 18  # of the number of a request
-REQUESTS_MAX = 100  # in a response
+DIGITS_MAX = 18  # longest number of a promotion request
+REQUESTS_MAX = 100  # promotion requests in a response
 HISTORY_MAX = 100  # rollbacks in a response
-CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # of the names of production files; the configuration follows
+CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # a champion's file name is one of these and its game
 
 
 def promote_rollback_handlers(node: NodeFacade) -> Handlers:
-    """The handlers, by route."""
+    """Return the handlers, by route."""
     return {**_promote_handlers(node), **_rollback_handlers(node)}
 
 
@@ -80,8 +80,8 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
 
     async def requests(_request: web.Request) -> web.Response:
         state = node.state
-        accepted = node.promotion.accepted_tickets(REQUESTS_MAX)
-        tickets = await asyncio.to_thread(list_tickets, state, REQUESTS_MAX, accepted)
+        accepted_tickets = node.promotion.accepted_tickets(REQUESTS_MAX)
+        tickets = await asyncio.to_thread(list_tickets, state, REQUESTS_MAX, accepted_tickets)
         return json_response(responses.PromotionsResponse(requests=tickets, last_evaluation=last_evaluation(state)))
 
     async def get_ticket(request: web.Request) -> web.Response:
@@ -95,7 +95,7 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
 
 
 async def require_net_exists(node: NodeFacade, body: PromoteRequest) -> None:
-    """RequestError if a dry run names a net that is neither on this node nor known to the cluster."""
+    """Raise RequestError if a dry run names a net that is neither on this node nor known to the cluster."""
     if not body.model_path:
         return
     try:
@@ -124,8 +124,8 @@ def _parse_rollback_thresholds(request: web.Request, defaults: RollbackThreshold
     try:
         return TypeAdapter(RollbackThresholds).validate_python(values)
     except ValidationError as error:
-        first = error.errors()[0]
-        raise RequestError(": ".join((*map(str, first["loc"]), first["msg"]))) from None
+        problem = error.errors()[0]
+        raise RequestError(": ".join((*map(str, problem["loc"]), problem["msg"]))) from None
 
 
 def _rollback_handlers(node: NodeFacade) -> Handlers:
@@ -145,8 +145,10 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         thresholds = _parse_rollback_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
-        applied = asdict(thresholds) if request.query else None
-        response = responses.ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied)
+        applied_thresholds = asdict(thresholds) if request.query else None
+        response = responses.ShouldRollbackResponse(
+            should_rollback=is_due, reason=reason, thresholds=applied_thresholds
+        )
         return json_response(response)
 
     async def baseline(request: web.Request) -> web.Response:
@@ -164,7 +166,7 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
 
 def distribute_champion_handlers(node: NodeFacade) -> Handlers:
-    """The handler that distributes a champion's file, by its route."""
+    """Return the handler that distributes a champion's file, by its route."""
 
     async def distribute(request: web.Request) -> web.Response:
         body = await parse_request_body(request, DistributeRequest)
@@ -175,6 +177,8 @@ def distribute_champion_handlers(node: NodeFacade) -> Handlers:
         await _store_sync_strategy(node, body, learner, sha256)
         if sha256 == learner.champion:
             return _distribution_response(node, node.state.learner(learner.game))
+
+        # The request forces another net: roll back to a former champion, or promote a new one.
         reason = body.reason.strip() or DEFAULT_REASON
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
@@ -191,13 +195,13 @@ def distribute_champion_handlers(node: NodeFacade) -> Handlers:
 
 
 def require_sync_strategy_schema(node: NodeFacade, body: DistributeRequest) -> None:
-    """NotFinalizedError if the request names a strategy while older nodes may still be members."""
+    """Raise NotFinalizedError if the request names a strategy while older nodes may still be members."""
     if body.strategy is not None:
         require_schema(node.state.schema_version, SetSyncStrategy.SINCE, "selecting a sync strategy for one net")
 
 
 async def _store_sync_strategy(node: NodeFacade, body: DistributeRequest, learner: Learner, sha256: str) -> None:
-    """Store the requested strategy; a client that polls with the same request writes nothing."""
+    """Store the requested strategy. A client that polls with the same request writes nothing."""
     require_sync_strategy_schema(node, body)
     if body.strategy is None or learner.sync_override == NetSyncStrategyOverride(sha256=sha256, strategy=body.strategy):
         return
@@ -207,7 +211,7 @@ async def _store_sync_strategy(node: NodeFacade, body: DistributeRequest, learne
 
 
 async def find_net_file(node: NodeFacade, model_path: str, key: ConfigKey | None = None) -> tuple[Path, str]:
-    """The path of the file and its digest, as NetImporter finds it; RequestError if it is missing."""
+    """Return the path and the digest of a net's file. Raises RequestError if the file is missing."""
     try:
         return await node.intake.locate_and_convert(model_path, key)
     except StorageError as error:
@@ -215,13 +219,17 @@ async def find_net_file(node: NodeFacade, model_path: str, key: ConfigKey | None
 
 
 def find_game_learner_for_net(node: NodeFacade, body: DistributeRequest, path: Path, sha256: str) -> Learner:
-    """The state of the configuration that a net is for; RequestError if that cannot be determined."""
+    """Find the game of a net from the request, the state or the file name, and return its learner.
+
+    Raises RequestError if none of these names the game.
+    """
     state = node.state
     if body.board_type is not None and body.num_players is not None:
         return state.learner(str(ConfigKey(body.board_type, body.num_players)))
     for learner in state.learners.values():
         if sha256 in learner.nets:
             return learner
+
     name = Path(body.model_path).name if path.stem == sha256 else path.name  # a converted net is named by its digest
     stem = name.partition(".")[0]
     for prefix in CHAMPION_PREFIXES:
@@ -237,13 +245,13 @@ def _not_champion_message(learner: Learner, path: Path, sha256: str) -> str:
     champion = "none" if learner.champion is None else learner.champion[:16]
     file = "the file" if path.stem == sha256 else path.name
     if sha256 in learner.blocked:
-        what = f"is blocked: {learner.blocked[sha256]}"
+        net_state = f"is blocked: {learner.blocked[sha256]}"
     elif sha256 in learner.nets:
-        what = f"is known and {learner.nets[sha256].status.value}"
+        net_state = f"is known and {learner.nets[sha256].status.value}"
     else:
-        what = "is unknown"
+        net_state = "is unknown"
     return (
-        f"{file} has the digest {sha256[:16]}, which {what}; the champion of {learner.game} is {champion}: "
+        f"{file} has the digest {sha256[:16]}, which {net_state}; the champion of {learner.game} is {champion}: "
         'promote the file (/admin/promote), or set "force": true to make it champion'
     )
 
@@ -251,5 +259,5 @@ def _not_champion_message(learner: Learner, path: Path, sha256: str) -> str:
 def _distribution_response(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
-    found = champion_install_status(node.state, learner, champion, node.champion_install_reports, node.settings)
-    return json_response(responses.ChampionInstallsResponse(game=learner.game, sha256=champion, **dict(found)))
+    installs = champion_install_status(node.state, learner, champion, node.champion_install_reports, node.settings)
+    return json_response(responses.ChampionInstallsResponse(game=learner.game, sha256=champion, **dict(installs)))

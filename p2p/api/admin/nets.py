@@ -36,7 +36,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
 ADD_WAIT_S = SUSPECT_LEADER_S / 4  # a forwarding node that waits longer suspects that its leader is gone
-DOWNLOAD_WAIT_S = 45.0  # for a net to arrive from another node; proxies give up after 60 s
+DOWNLOAD_WAIT_S = 45.0  # how long a download waits for a net from another node; proxies give up after 60 s
 
 
 class NetsApi:
@@ -57,13 +57,18 @@ class NetsApi:
     async def _add_net(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, AddNetRequest)
         key = ConfigKey.parse_typed(body.game)
-        digest = VERSION.fullmatch(body.model_path)
-        sha256 = digest[1] if digest else (await find_net_file(self._node, body.model_path, key))[1]
+        digest_path = VERSION.fullmatch(body.model_path)
+        if digest_path:
+            sha256 = digest_path[1]
+        else:
+            _path, sha256 = await find_net_file(self._node, body.model_path, key)
         label = self._build_label_command(str(key), sha256, body)
+
         self._node.intake.remember_source_node(body.model_path, request.headers.get(FORWARDED_BY))
         register = partial(self._validate_and_register, body.model_path, key)
         if not await self._operations.start_or_poll(f"add {key} {sha256}", register, ADD_WAIT_S):
             return json_response(NetTransferStatus(done=False))
+
         if label.name is None and body.default_name is not None:
             label = label.model_copy(update={"name": self._choose_name(label, body.default_name)})
         await self._write_label(label)
@@ -80,7 +85,7 @@ class NetsApi:
             await self._commit_or_refuse(AddNet(game=str(key), **net.model_dump(exclude={"rules_digest"})))
 
     def _choose_name(self, label: LabelNet, suggestion: str) -> str | None:
-        """None for a net that has a name, or cannot get one."""
+        """Choose a free name like the suggestion. Returns None if the net already has a name, or cannot get one."""
         state = self._node.state
         learner = state.learner(label.game)
         net = learner.nets.get(label.sha256)
@@ -95,13 +100,17 @@ class NetsApi:
         return json_response(await find_model(self._node, net.sha256))
 
     def _build_label_command(self, game: str, sha256: str, body: LabelRequest) -> LabelNet:
-        """Checks the name early, so that a net is not added when its name is then refused."""
+        """Build the command that labels a net.
+
+        The name is checked now, so that a refusal comes before the net is added.
+        """
         state = self._node.state
         name = None if body.name is None else normalize_name(body.name)
         if name is not None or body.note is not None:
             require_schema(state.schema_version, LabelNet.SINCE, "naming a net")
-        if name and (other := find_named_net(state.learners.values(), name)) is not None and other.sha256 != sha256:
-            raise RequestError(f"the net {other.sha256[:16]} is already named {name}; use another name", 409)
+        namesake = find_named_net(state.learners.values(), name) if name else None
+        if namesake is not None and namesake.sha256 != sha256:
+            raise RequestError(f"the net {namesake.sha256[:16]} is already named {name}; use another name", 409)
         return LabelNet(game=game, sha256=sha256, name=name, note=None if body.note is None else body.note.strip())
 
     async def _write_label(self, label: LabelNet) -> None:
@@ -116,12 +125,17 @@ class NetsApi:
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:
             raise RequestError(f"cannot start a gauntlet because {state.halt.by} halted all jobs; resume them", 409)
+
+        # A repeated request joins the dry run that is under way.
         for job in state.jobs.active_for_game(net.game, "gauntlet"):
             if is_dry_run_gauntlet(job.task) and job.task.candidate == net.sha256:
                 return json_response(QueuedJobResponse(job=job.id), 202)
-        gate = manual_gauntlet_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
+
+        options = manual_gauntlet_options(settings, body.gauntlet_games).model_copy(update={"dry_run": True})
         seed = derive_seed(f"{settings.seed}/dry run/{net.sha256}", state.seq)
-        result = await self._commit_or_refuse(QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=gate))
+        result = await self._commit_or_refuse(
+            QueueGauntlet(game=net.game, candidate=net.sha256, seed=seed, form=options)
+        )
         assert result.job is not None, "an accepted QueueGauntlet queues a job"
         return json_response(QueuedJobResponse(job=result.job), 202)
 
@@ -152,8 +166,10 @@ class NetsApi:
     async def _fetch_from_peers(self, net: ModelRow) -> None:
         with suppress(FetchError):
             return await self._files.fetch_net(net.game, net.sha256)
-        alive = self._files.live_nodes()
-        await self._files.peers.refresh(alive.without_audited_guests.nodes - {alive.me})
+
+        # Ask the peers again what they hold, and try once more.
+        live_nodes = self._files.live_nodes()
+        await self._files.peers.refresh(live_nodes.without_audited_guests.nodes - {live_nodes.me})
         try:
             return await self._files.fetch_net(net.game, net.sha256)
         except FetchError as error:

@@ -33,13 +33,14 @@ from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.transport.server.error_responses import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 
-INSTALL_S = 3.0  # for a champion to be installed here after the leader has it
+INSTALL_S = 3.0  # how long a response waits for this node to install a new champion
 NOT_HERE_YET = "the net is now champion, but this node has not installed its file yet"
 OLD_LEADER_MESSAGE = (
     "the leader runs an older version of RingRift that cannot handle this request from another node: update it, "
     "or send the request to it directly (`ringrift-p2p status` shows the leader)"
 )
-OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")  # in refusals of a leader that knows no digests
+# A leader that does not accept digests refuses them with one of these texts.
+OLD_LEADER_SIGNS = (b".pth: there is no such file", b"to_sha256")
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
 
@@ -92,7 +93,7 @@ class NetPathTranslator:
         return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256), **game})
 
     async def _share_as_digest_path(self, path: Path, sha256: str) -> str:
-        """A path that names a net by its digest; it also lets other nodes fetch the file from now on."""
+        """Offer a file to other nodes, and return the path that names it by its digest."""
         await asyncio.to_thread(self._node.intake.require_readable_by_members, path)  # fetching registers it there
         self._catalogue.add_unlisted_file(sha256, path)
         return model_path_for_digest(sha256)
@@ -109,56 +110,62 @@ class NetPathTranslator:
     # ---- responses ----
 
     async def _localize_response_paths(self, content: bytes) -> bytes:
-        """A ticket or the result of a rollback, with the files and versions of this node."""
-        if (ticket := try_parse_response(content, PromotionTicket)) is not None:
+        """Put this node's paths and version numbers into a ticket or the result of a rollback."""
+        ticket = try_parse_response(content, PromotionTicket)
+        if ticket is not None:
             return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
-        if (result := try_parse_response(content, RollbackResult)) is None:
+        result = try_parse_response(content, RollbackResult)
+        if result is None:
             return content
         numbers = await self._load_version_numbers(result.model_id)
-        here = {
+        local_fields = {
             "from_version": numbers.listed.get(result.from_sha256 or ""),
             "to_version": numbers.listed.get(result.to_sha256 or ""),
             "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
-        return result.model_copy(update=here).model_dump_json().encode()
+        return result.model_copy(update=local_fields).model_dump_json().encode()
 
     async def _localize_ticket_list(self, content: bytes) -> bytes:
-        if (response := try_parse_response(content, PromotionsResponse)) is None:
+        response = try_parse_response(content, PromotionsResponse)
+        if response is None:
             return content
         tickets = tuple([await self._localize_ticket_paths(ticket, 0.0) for ticket in response.requests])
         return response.model_copy(update={"requests": tickets}).model_dump_json().encode()
 
     async def _localize_ticket_paths(self, ticket: PromotionTicket, install_s: float) -> PromotionTicket:
-        named = VERSION.search(ticket.request.model_path)
-        number = ticket.number if named is None else ticket_number(named[1])
+        digest_path = VERSION.search(ticket.request.model_path)
+        number = ticket.number if digest_path is None else ticket_number(digest_path[1])
         ticket = self._node.promotion.log.with_original_model_path(ticket, number)
-        path = None if named is None else self._catalogue.unlisted.get(named[1])
-        if named is not None and path is not None:
-            error = re.sub(rf"\S*{named[1]}[.]pth", lambda _: str(path), ticket.error)
+
+        # An error names the leader's copy of the file. Name the user's file instead.
+        path = None if digest_path is None else self._catalogue.unlisted.get(digest_path[1])
+        if digest_path is not None and path is not None:
+            error = re.sub(rf"\S*{digest_path[1]}[.]pth", lambda _: str(path), ticket.error)
             ticket = ticket.model_copy(update={"error": error})
+
         result = ticket.result
         if result is None or result.canonical_path is None:
             return ticket
         installed = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
-        here = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
-        return ticket.model_copy(update={"result": result.model_copy(update=here)})
+        local_fields = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
+        return ticket.model_copy(update={"result": result.model_copy(update=local_fields)})
 
 
 async def rewrite_old_leader_error(content: bytes) -> bytes:
-    """The leader's refusal, replaced by one that says what to do if the leader runs an earlier version."""
+    """Replace a refusal that shows an outdated leader with one that says what to do. Others stay unchanged."""
     if not any(sign in content for sign in OLD_LEADER_SIGNS):
         return content
     return json.dumps({"error": {"code": "earlier_version", "message": OLD_LEADER_MESSAGE, "details": []}}).encode()
 
 
 def patch_json(content: bytes, changes: Mapping[str, object]) -> bytes:
-    """A JSON body with some fields changed; None removes a field."""
+    """Change some fields of a JSON body. A value of None removes the field."""
     fields = {**json.loads(content), **changes}
     return json.dumps({name: value for name, value in fields.items() if value is not None}).encode()
 
 
 def try_parse_response(content: bytes, schema: type[ResponseT]) -> ResponseT | None:
-    """Parse a response; None if it does not match the schema, as may happen with a node of another version."""
+    """Parse a response. Returns None if it does not match the schema, as may happen with a node of another version."""
     try:
         return schema.model_validate_json(content)
     except ValidationError:

@@ -50,19 +50,24 @@ class PolledOperations:
             self._outcomes.clear()
 
     async def start_or_poll(self, key: str, work: Work, wait_s: float = POLL_S) -> bool:
-        """Start the work unless it is running, and return whether it has finished; raises its RingriftError."""
+        """Start the work unless it is running, wait up to `wait_s`, and return whether it has finished.
+
+        If the work has failed, this raises its RingriftError.
+        """
         if key not in self._outcomes:
             if self._group is None:
                 raise BusyError("the service NET_TRANSFERS is not running on this node; try again")
             if len(self._outcomes) >= OPERATIONS_MAX:
                 raise BusyError(f"{OPERATIONS_MAX} nets are already being transferred; try again")
             self._outcomes[key] = self._group.create_task(self._run_capturing_error(key, work))
+
         outcome = self._outcomes[key]
         await asyncio.wait({outcome}, timeout=wait_s)
         if not outcome.done() or outcome.cancelled():
             return False
         self._discard_outcome(key, outcome)
-        if (error := outcome.result()) is not None:
+        error = outcome.result()
+        if error is not None:
             raise error
         return True
 
@@ -107,10 +112,13 @@ class UploadsApi:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
         if not body.size_bytes:
             raise RequestError(f"{filename} is empty; copy or download the net again")
+
         reserve_bytes = int(self._node.settings.node.disk_floor_gb * GB)
         upload = await self._store.start_upload(filename, body.size_bytes, reserve_bytes)
         upload.key = key
         upload.checksum = body.sha256
+
+        # A net that this node already has needs no transfer.
         if body.sha256 is not None and await asyncio.to_thread(self._is_net_registered, body.sha256, key):
             upload.received_bytes = body.size_bytes
             upload.net = body.sha256

@@ -102,7 +102,7 @@ class ClusterConfig(StateRecord):
 
     revision: Count  # 0: the upgrade is not finalized, so these are the settings of this node
     writable: bool
-    reason: str  # why not
+    reason: str  # why the settings are not writable
     settings: tuple[ClusterSetting, ...]
     local: SettingValues  # the explicit values with which this node started
     ignored: tuple[str, ...] | None  # keys of `local` that did not take effect; None: not decided yet

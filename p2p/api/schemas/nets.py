@@ -18,7 +18,7 @@ class StartUploadRequest(StateRecord):
     """Announces a file."""
 
     size_bytes: Annotated[int, Field(ge=0)]
-    filename: Filename = "the upload"  # for messages
+    filename: Filename = "the upload"  # used only in messages
     game: str | None = None  # refuse a net of any other game
     sha256: Digest | None = None  # refuse a file with any other digest; skip the transfer if the node has this net
 
@@ -45,14 +45,14 @@ class AddNetRequest(LabelRequest):
 
     game: str
     model_path: ModelPath
-    default_name: Filename | None = None  # if the net gets no other name; a number is added if this one is in use
+    default_name: Filename | None = None  # used if the net gets no other name; a number is added if it is taken
 
 
 class NetTransferStatus(StateRecord):
     """Repeat the request until `done` is true."""
 
     done: bool
-    model: ModelRow | None = None  # once it is done
+    model: ModelRow | None = None  # set once the transfer is done
 
 
 class DryRunGauntletRequest(StateRecord):

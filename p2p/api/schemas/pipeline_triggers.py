@@ -23,7 +23,7 @@ class NodeScoreAndPlan(StateRecord):
 
     node_id: str
     score: float
-    parts: dict[str, float]  # of the score, unweighted
+    parts: dict[str, float]  # the unweighted parts of the score
     unfit: str  # why it cannot take the job; "" if it can
     next_config: str | None  # None: all games are paused
     gpu_jobs: int

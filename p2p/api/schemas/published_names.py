@@ -1,4 +1,4 @@
-"""The names of schemas in the OpenAPI document, where a release has published another than that of today's class.
+"""Maps classes that were renamed to the names under which a release has published them in the OpenAPI document.
 
 Generated clients name their types after them, so they never change.
 """
@@ -56,5 +56,5 @@ PUBLISHED_NAMES = {
 
 
 def published_schema_name(class_name: str) -> str:
-    """The name under which a class appears in the OpenAPI document and the HTTP reference."""
+    """Return the name under which a class appears in the OpenAPI document and the HTTP reference."""
     return PUBLISHED_NAMES.get(class_name, class_name)

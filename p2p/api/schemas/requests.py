@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 NO_REASON = "no reason given"
 SIMS_MAX = 2000  # on the largest board such a search takes 90 MB and a minute
 SECONDS_MAX = 30.0  # other games on this node wait meanwhile
-DIGITS_MIN = 8  # of a digest; shorter numbers are versions
+DIGITS_MIN = 8  # a digest prefix has at least this many digits; shorter numbers are versions
 DEFAULT_REASON = "asked for over HTTP"
 
 
@@ -64,7 +64,7 @@ class DistributeRequest(StateRecord):
 
     model_path: ModelPath
     force: bool = False
-    board_type: str | None = None  # these two: if the configuration is not known otherwise
+    board_type: str | None = None  # `board_type` and `num_players` are needed only if the net's game is unknown
     num_players: int | None = None
     reason: Text = ""
     strategy: SyncStrategyName | None = None  # for this net, instead of `exchange.strategy`
@@ -75,7 +75,7 @@ class TrainRequest(StateRecord):
 
     board_type: str
     num_players: int
-    size: NetSize | None = None  # None: as it is, or as the loop decides
+    size: NetSize | None = None  # None: keep the size, or let the loop decide
     node: Name | None = None  # None: the leader chooses
 
 
@@ -96,7 +96,7 @@ class SeatPlayerSpec(StateRecord):
 
     who: Annotated[str, Field(min_length=1, max_length=64)]  # person, a net or a built-in player
     sims: Annotated[int, Field(ge=0, le=SIMS_MAX)] | None = None
-    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None  # of search per decision, in place of `sims`
+    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None  # search time per decision, in place of `sims`
 
     @model_validator(mode="after")
     def _check_one_search_limit(self) -> Self:
@@ -157,7 +157,10 @@ class RollbackRequest(StateRecord):
 
     @staticmethod
     def from_target(key: ConfigKey, to: str | None, reason: str) -> "RollbackRequest":
-        """A rollback to a version number or a digest prefix; InvalidArgumentError if `to` is neither."""
+        """Build a request to roll back to a version number, a digest prefix, or by default the previous champion.
+
+        Raises InvalidArgumentError if `to` is neither a number nor a prefix.
+        """
         if to is None:
             return RollbackRequest(model_id=str(key), reason=reason)
         if to.isdecimal() and len(to) < DIGITS_MIN:
@@ -170,8 +173,8 @@ class RollbackRequest(StateRecord):
 
     @property
     def game(self) -> str:
-        """The configuration; RequestError unless either `model_id` or both other fields are given."""
-        named = self.board_type is not None and self.num_players is not None
-        if (self.model_id is None) != named:
+        """The game to roll back. Raises RequestError unless it is named in exactly one of the two ways."""
+        has_board_and_players = self.board_type is not None and self.num_players is not None
+        if (self.model_id is None) != has_board_and_players:
             raise RequestError("specify either model_id, or board_type and num_players")
         return self.model_id if self.model_id is not None else f"{self.board_type}_{self.num_players}p"

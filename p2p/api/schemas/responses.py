@@ -21,7 +21,7 @@ class HealthResponse(Health):
 
     node_id: str
     uptime_s: float
-    conditions: tuple[Condition, ...] = ()  # the most important; `/status` has more
+    conditions: tuple[Condition, ...] = ()  # only the most important conditions; `/status` has more
 
 
 class CommandResponse(StateRecord):
@@ -30,7 +30,7 @@ class CommandResponse(StateRecord):
     changed: bool
     seq: int
     reason: str
-    reason_code: str = Field(default="", exclude_if=lambda code: not code)  # of a refusal, such as already_halted
+    reason_code: str = Field(default="", exclude_if=lambda code: not code)  # names a refusal, such as already_halted
 
 
 class EventsResponse(StateRecord):
@@ -71,7 +71,7 @@ class NodesResponse(StateRecord):
     nodes: tuple[NodeRow, ...]
     next: str | None = None  # the cursor of the next page
     total: int = 0  # matching nodes, on all pages
-    causes: dict[str, int] = Field(default_factory=dict)  # by kind: how many machines it keeps from playing more
+    causes: dict[str, int] = Field(default_factory=dict)  # how many machines each kind of cause slows down
     expected_per_h: float | None = None  # new games per hour; None: unknown for some machine
     games_per_h: float | None = None
 
@@ -83,9 +83,9 @@ class JobLogResponse(StateRecord):
     """Lines that a job has printed."""
 
     lines: tuple[str, ...]
-    next: int  # `from` for the lines after these
+    next: int  # pass this as `from` to get the following lines
     ended: bool  # no more lines will come
-    node: str  # that has the log; a different node has its own log, starting at byte 0
+    node: str  # the node that has the log; another node has its own log, starting at byte 0
     note: Line = Field(default="", exclude_if=lambda note: not note)  # set if the lines come from a saved tail
 
 
@@ -116,8 +116,8 @@ class ClusterUsageResponse(StateRecord):
     """The use of all machines."""
 
     nodes: dict[str, NodeUsageRow]
-    recent_minutes: int  # no row has more
-    mean: UsageSeries  # of the machines that were reporting
+    recent_minutes: int  # the longest `recent` that a row can have
+    mean: UsageSeries  # the mean over the machines that were reporting
     note: Line = ""  # why figures are missing
 
 
@@ -140,7 +140,7 @@ class LossCurveResponse(StateRecord):
     """The curve of a training run."""
 
     points: tuple[LossCurvePoint, ...]
-    steps: int  # of the whole run
+    steps: int  # length of the whole run
 
 
 class GauntletReportResponse(GateReport):
@@ -212,7 +212,7 @@ class ShouldRollbackResponse(StateRecord):
 
     should_rollback: bool
     reason: str
-    # Those that were applied, if the query has set any; earlier releases ignore the query.
+    # The thresholds that were applied, if the query has set any. Earlier releases ignore the query.
     thresholds: dict[str, float] | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
@@ -248,7 +248,7 @@ class SyncResponse(StateRecord):
 
     done: bool
     files: int
-    nodes: tuple[str, ...]  # that can be fetched from
+    nodes: tuple[str, ...]  # the nodes from which files can be fetched
     problems: tuple[str, ...]
 
     @property

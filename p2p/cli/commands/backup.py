@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from p2p.backup.verify import BackupVerification
 
 GB = 1_000_000_000
-STATE_S = 60.0  # for the node to send its state
-DIGITS = 16  # of a net's digest
+STATE_S = 60.0  # time that the node gets to send its state
+DIGITS = 16  # messages show this many digits of a net's digest
 
 
 def backup(
@@ -47,8 +47,9 @@ def backup(
     from p2p.backup.verify import verify_backup
 
     source = context.get_parameter_source("data_dir")
+    has_data_dir = source is not None and source.name != "DEFAULT"
     result = dict[str, object]()
-    if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
+    if not verify or games_gb is not None or has_data_dir:
         result |= _run_backup(data_dir.absolute(), target.absolute(), games_gb, is_quiet=as_json)
     if verify:
         verification = verify_backup(target.absolute())
@@ -74,15 +75,15 @@ def restore(
     from p2p.backup.restore import restore as restore_folder
 
     folder = NodeFolder(data_dir.absolute())
-    done = restore_folder(source.absolute(), folder, now_s())
-    for text in done.damaged:
+    result = restore_folder(source.absolute(), folder, now_s())
+    for text in result.damaged:
         typer.echo(f"left out: {text}", err=True)
-    _print_restored_spending(done)
+    _print_restored_spending(result)
     if as_json:
-        typer.echo(json.dumps(asdict(done)))
+        typer.echo(json.dumps(asdict(result)))
     else:
-        typer.echo(f"copied {done.copied} files; this folder now holds the cluster {done.cluster_id}")
-        games = ["--game", ",".join(done.games)] if done.games and not done.has_settings else []
+        typer.echo(f"copied {result.copied} files; this folder now holds the cluster {result.cluster_id}")
+        games = ["--game", ",".join(result.games)] if result.games and not result.has_settings else []
         typer.echo(f"start it: {shlex.join(['ringrift-p2p', '--data-dir', str(folder.root), *games])}")
 
 
@@ -99,6 +100,7 @@ def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: b
     except IncompleteBackupError as error:
         failure = error
         report = error.report
+
     if not is_quiet:
         size = f"{report.copied_bytes / 1e6:.1f} MB"
         typer.echo(f"copied {report.copied} files ({size}); {report.present} were already in the backup")
@@ -141,7 +143,7 @@ def _print_backup_check(verification: "BackupVerification") -> None:
 
 
 def _read_cluster_state(root: Path) -> "ClusterState":
-    """The replicated state as the node in a folder knows it, running or not."""
+    """Return the replicated state as the node in a folder knows it, running or not."""
     from managers.machine.node_folder import NodeFolder
     from managers.state.state_machine import StateMachine
     from p2p.cli.commands.loop import load_cli_settings, require_data_dir, run_coroutine
@@ -156,6 +158,8 @@ def _read_cluster_state(root: Path) -> "ClusterState":
         return StateMachine().load(fetch_blocking(root, "GET", "/admin/state", timeout_s=STATE_S))
     except NodeNotRunningError:
         settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
+
+    # The node is stopped. Where its state is stored depends on its role in the cluster.
     folder = NodeFolder(root)
     mode = detect_consensus_mode(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():

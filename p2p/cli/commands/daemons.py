@@ -45,14 +45,20 @@ def daemons(
         raise typer.BadParameter(
             "specify a daemon and an action (start, stop or restart), or no arguments to list all daemons"
         )
+
     node = resolve_node_target(url, data_dir)
     if every or syncs or trains:
-        names = () if every else (*(SYNC_DAEMONS if syncs else ()), *(TRAINING_DAEMONS if trains else ()))
+        names: list[str] = []  # none means all
+        if syncs and not every:
+            names += SYNC_DAEMONS
+        if trains and not every:
+            names += TRAINING_DAEMONS
         _start_stopped_daemons(node, names, as_json=as_json)
         return
     if name is None or action is None:
         _print_daemons(node, as_json=as_json)
         return
+
     if action not in {"start", "stop", "restart"}:
         raise typer.BadParameter(f"unknown action {action!r}; use start, stop or restart")
     if not name.replace("_", "").isalnum() or not name.isascii() or len(name) > NAME_CHARS_MAX:
@@ -67,7 +73,7 @@ def daemons(
 
 
 def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
-    """Start and show the named daemons that are down; no names means all."""
+    """Start the named daemons that are down, and show them. Without names, this applies to all daemons."""
     from p2p.api.schemas.responses import DaemonsResponse
     from p2p.client.daemons import UP
 
@@ -79,7 +85,7 @@ def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: b
 
 
 def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
-    """Show some daemons, by default all; as JSON always all."""
+    """Show the named daemons, or all if there are no names. The JSON output always has all."""
     from p2p.api.schemas.responses import DaemonsResponse
     from p2p.cli.node_commands.status import make_console
     from p2p.cli.views.cluster_tables import daemons_table
@@ -89,4 +95,5 @@ def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool
         typer.echo(content)
     else:
         daemons = parse_response(DaemonsResponse, content).daemons
-        make_console().print(daemons_table({name: it for name, it in daemons.items() if not names or name in names}))
+        rows = {name: row for name, row in daemons.items() if not names or name in names}
+        make_console().print(daemons_table(rows))

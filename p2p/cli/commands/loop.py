@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from ringrift_core.config.readers.strict_yaml import Plain
     from ringrift_core.config.schema import Settings
 
+COMMIT_S = 30.0  # time limit for writing a command into a stopped node's log
 DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
 T = TypeVar("T")
 
@@ -67,12 +68,14 @@ def loop(
         raise typer.BadParameter("use only one of --watch, --status, --halt and --resume")
     if url is not None and (data_dir is not None or not (halt or resume)):
         raise typer.BadParameter("--url can be used only with --halt or --resume, and not with --data-dir")
+
     flags = {"node.data_dir": None if data_dir is None else str(data_dir), "seed": seed, "node.cores": cores}
     overrides = {path: value for path, value in flags.items() if value is not None}
     games = parse_game_options(game, board_type, num_players)
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games, node_conf)
     for warning in loaded.remarks:
         typer.echo(f"note: {warning}", err=True)
+
     if halt or resume:
         halt_or_resume_and_print(loaded.settings, "halt" if halt else "resume", reason, as_json=as_json, url=url)
     elif status:
@@ -90,7 +93,7 @@ def loop(
 
 
 def parse_game_options(game: str | None, board_type: str | None, num_players: int | None) -> tuple[str, ...] | None:
-    """The games that the options name; None: use those in the settings."""
+    """Return the games that the options name, or None if the settings should decide."""
     if board_type is not None or num_players is not None:
         if game is not None:
             raise typer.BadParameter("use either --game, or --board-type and --num-players")
@@ -106,7 +109,7 @@ def load_cli_settings(
     games: tuple[str, ...] | None,
     node_conf: Path | None = None,
 ) -> "LoadedSettings":
-    """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line.
+    """Load the settings from all sources. Raises ConfigError if one is wrong, or given twice on the command line.
 
     The secrets in node.conf are put into this process's environment, as systemd does for a service.
     """
@@ -115,16 +118,19 @@ def load_cli_settings(
     from ringrift_core.config.readers.env_file import NODE_CONF, read_node_conf
 
     overrides = dict(parse_override(text) for text in assignments)
-    own = {**command_line, **({} if games is None else {"games": games})}
-    if twice := sorted(overrides.keys() & own.keys()):
-        raise ConfigError(f"{twice[0]} is set twice on the command line; set it only once")
+    option_values = dict(command_line)
+    if games is not None:
+        option_values["games"] = games
+    if duplicates := sorted(overrides.keys() & option_values.keys()):
+        raise ConfigError(f"{duplicates[0]} is set twice on the command line; set it only once")
     if len(overrides) < len(assignments):
         raise ConfigError("--set specifies the same setting twice; set it only once")
+
     node_conf = node_conf or NODE_CONF
-    load = partial(load_settings, file, profile=profile, overrides={**overrides, **own}, node_conf=node_conf)
+    load = partial(load_settings, file, profile=profile, overrides={**overrides, **option_values}, node_conf=node_conf)
     loaded = load()
     if export_secrets(read_node_conf(node_conf).secrets_for(loaded.settings.node)):
-        loaded = load()  # without the remarks that those secrets have no effect
+        loaded = load()  # load again, to drop the remarks that those secrets have no effect
     ensure_temporary_folder(loaded.settings.node.data_dir)
     return loaded
 
@@ -140,7 +146,7 @@ def run_foreground_node(
     as_json: bool,
     prepare: Callable[[], None] | None = None,
 ) -> int:
-    """Run a node in the foreground; returns the exit code. Without `prepare` the first job compiles the kernels."""
+    """Run a node in the foreground. Returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
     require_no_running_loop(settings)
     from managers.log.disk import FolderInUseError
@@ -155,15 +161,18 @@ def run_foreground_node(
     from ringrift_core.config.environment import copy_environment
     from ringrift_core.errors import RingriftError
 
-    if (refusal := explain_low_memory(settings)) is not None:
+    refusal = explain_low_memory(settings)
+    if refusal is not None:
         raise RingriftError(refusal)
     if settings.node.runs_jobs and prepare is not None:
         prepare()
+
     credentials = load_credentials(settings.node, copy_environment())
     for conflict in credentials.conflicts:
         typer.echo(f"warning: {conflict}", err=True)
     secrets = credentials.secret_texts()
     logs = NodeFolder(settings.node.data_dir.absolute()).logs
+
     try:
         with ExitStack() as stack:
             stack.enter_context(log_to_folder(logs, debug=settings.monitoring.debug, secrets=secrets))
@@ -179,7 +188,7 @@ def run_foreground_node(
 
 
 def require_no_running_loop(settings: "Settings") -> None:
-    """RingriftError if a loop runs in the folder already."""
+    """Raise RingriftError if a loop runs in the folder already."""
     from p2p.transport.client.unix_socket import is_node_running
     from p2p.transport.socket_path import find_running_pid
     from ringrift_core.errors import RingriftError
@@ -197,7 +206,7 @@ def require_no_running_loop(settings: "Settings") -> None:
 
 
 def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
-    """Print the status of the loop; if none runs, from the state in its folder."""
+    """Print the status of the loop. If no loop is running, build it from the state in the folder."""
     from managers.report.status_records import NodeStatus
     from p2p.cli.node_commands.status import make_console
     from p2p.cli.target_node import NodeTarget, call_node, parse_response
@@ -216,7 +225,7 @@ def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
 
 
 def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
-    """Show the loop until it ends or Ctrl-C; returns the exit code."""
+    """Show the loop until it ends or Ctrl-C. Returns the exit code."""
     from managers.report.status_records import NodeStatus
     from p2p.cli.node_commands.status import watch_status
     from p2p.cli.target_node import NodeTarget, parse_response
@@ -240,7 +249,7 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
 
 
 async def read_stored_status(settings: "Settings") -> "NodeStatus":
-    """The status from the state in the folder of a loop that does not run."""
+    """Return the status from the state in the folder of a loop that does not run."""
     from managers.report.node_status import StatusInputs, build_node_status
     from managers.runtime.clock import SteadyClock
     from managers.runtime.live_settings import resolve_settings
@@ -248,7 +257,8 @@ async def read_stored_status(settings: "Settings") -> "NodeStatus":
 
     async with open_stopped_node_state(settings) as consensus:
         state = consensus.state
-        settings = resolve_settings(apply_stored_node_id(settings, next(iter(state.members), None)), state)
+        founder = next(iter(state.members), None)
+        settings = resolve_settings(apply_stored_node_id(settings, founder), state)
         member = state.members.get(settings.node.node_id)
         inputs = StatusInputs(
             state=state,
@@ -274,7 +284,7 @@ def halt_or_resume_and_print(
 
 
 def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
-    """Halt or resume; returns whether that changed anything, and why not."""
+    """Halt or resume all jobs. Returns whether that changed anything and, if not, the reason."""
     from p2p.api.schemas.responses import CommandResponse
     from p2p.cli.target_node import NodeTarget, call_node, parse_response, resolve_node_target
     from p2p.transport.client.errors import NodeUnreachable
@@ -282,12 +292,14 @@ def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None
     node = NodeTarget(data_dir=settings.node.data_dir) if url is None else resolve_node_target(url, None)
     body = {"reason": reason} if name == "halt" else {}
     try:
-        found = parse_response(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
+        response = parse_response(CommandResponse, call_node(node, f"/admin/{name}", "POST", body))
     except NodeUnreachable:
         if url is not None:
             raise
     else:
-        return found.changed, found.reason
+        return response.changed, response.reason
+
+    # No node is running, so write the command into its log.
     require_data_dir(settings)
     from managers.state.commands import HaltAll, ResumeAll
     from p2p.api.admin.run_control import ADMIN
@@ -309,11 +321,11 @@ async def commit_command_offline(settings: "Settings", payload: "CommandPayload"
     async with open_stopped_node_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
         command = CommandEnvelope(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
-        return await consensus.propose(encode_command(command, consensus.state), 30.0)
+        return await consensus.propose(encode_command(command, consensus.state), COMMIT_S)
 
 
 def require_data_dir(settings: "Settings") -> None:
-    """RingriftError if no loop has ever run in the folder, so that a mistyped name creates no new folder."""
+    """Raise RingriftError if no loop has ever run in the folder, so that a mistyped name creates no new folder."""
     from managers.machine.node_folder import NodeFolder
     from ringrift_core.errors import RingriftError
 

@@ -24,33 +24,44 @@ def old_names(
     from ringrift_core.config.environment import VARIABLES
     from ringrift_core.errors import InvalidArgumentError
 
-    known = {row.documented_name for row in DEPRECATED}
-    variables = (NameMapping(it, f"the same variable: {VARIABLES[it].meaning}") for it in VARIABLES if it not in known)
-    events = (NameMapping(it, f"the event {kind}") for it, kind in DataEventType.__members__.items() if it not in known)
+    deprecated_names = {row.documented_name for row in DEPRECATED}
+    variables = (
+        NameMapping(variable, f"the same variable: {VARIABLES[variable].meaning}")
+        for variable in VARIABLES
+        if variable not in deprecated_names
+    )
+    events = (
+        NameMapping(event, f"the event {kind}")
+        for event, kind in DataEventType.__members__.items()
+        if event not in deprecated_names
+    )
     table = (*DEPRECATED, *SCRIPTS, *MODULES, *IMPORTS, *CLASSES, *variables, *events)
-    found = DEPRECATED if name is None else tuple(it for it in table if contains_name_loosely(name, it.documented_name))
-    if name is not None and not found:  # a method, listed with its class
-        found = tuple(it for it in table if contains_name_loosely(name, it.replacement))
-    if not found:
+
+    matches = (
+        DEPRECATED if name is None else tuple(row for row in table if contains_name_loosely(name, row.documented_name))
+    )
+    if name is not None and not matches:  # a method, listed with its class
+        matches = tuple(row for row in table if contains_name_loosely(name, row.replacement))
+    if not matches:
         raise InvalidArgumentError(
             f"{str(name)[:100]!r} is not a documented name; see docs/guide/migration.md for the list"
         )
 
     def describe(row: NameMapping) -> str:
-        where = f" ({row.target.partition(':')[0]})" if row.target else ""
+        module = f" ({row.target.partition(':')[0]})" if row.target else ""
         replacement = row.replacement.replace("`", "")
-        return f"{replacement}{where}" if row.available else f"not in this version; {replacement}"
+        return f"{replacement}{module}" if row.available else f"not in this version; {replacement}"
 
     if as_json:
-        rows = [{"name": row.documented_name, "now": row.available, "use": describe(row)} for row in found]
+        rows = [{"name": row.documented_name, "now": row.available, "use": describe(row)} for row in matches]
         typer.echo(json.dumps({"names": rows}))
         return
-    width = max(len(row.documented_name) for row in found)
-    for row in found:
+    width = max(len(row.documented_name) for row in matches)
+    for row in matches:
         typer.echo(f"{row.documented_name:<{width}}  {describe(row)}")
 
 
 def contains_name_loosely(query: str, text: str) -> bool:
     """Whether a string contains a name or a part of it; case, `/` or `.`, and a final `.py` do not matter."""
-    plain = query.strip().lower().replace("/", ".")
-    return bool(plain) and plain.removesuffix(".py") in text.lower().replace("/", ".")
+    needle = query.strip().lower().replace("/", ".")
+    return bool(needle) and needle.removesuffix(".py") in text.lower().replace("/", ".")

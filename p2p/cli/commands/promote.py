@@ -80,8 +80,8 @@ def promote(
 
     path = model or candidate
     key = ConfigKey.parse(resolve_game(game, board_type, num_players))
-    named = (game, board_type, num_players) != (None, None, None)
-    settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
+    names_game = (game, board_type, num_players) != (None, None, None)
+    settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if names_game else None)
     http = None if url is None else resolve_node_target(url, None).http
     cluster = ClusterLookup(NodeTarget(http, settings.node.data_dir), settings)
     _warn_unapplied_file(config, cluster.node, daemon=daemon)
@@ -103,7 +103,7 @@ def promote(
 
 
 def _warn_unapplied_file(file: Path | None, target: NodeTarget, *, daemon: bool) -> None:
-    """A running node promotes by its own settings; only the wait for the distribution is up to this command."""
+    """Warn about settings in the file that a running node ignores, because it promotes by its own settings."""
     from p2p.cli.promotion.command import DAEMON_CONFIG
     from p2p.cli.unapplied_settings import warn_if_node_runs
 

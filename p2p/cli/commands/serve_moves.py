@@ -83,7 +83,7 @@ def serve(
         public=public,
         open_max=max_open,
         per_s=max_rate,
-        origins=tuple(it.rstrip("/").lower() for it in allow_origin or ()),
+        origins=tuple(origin.rstrip("/").lower() for origin in allow_origin or ()),
         tls=None if tls_cert is None or tls_key is None else (tls_cert, tls_key),
         probe_port=None if probe_port == port else probe_port,
         cluster_token_file=cluster_token_file,

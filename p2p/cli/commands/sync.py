@@ -40,9 +40,9 @@ def request_sync_and_print(node: NodeTarget, what: str, *, as_json: bool) -> Non
     from managers.state.printable_line import one_line
     from p2p.api.schemas.responses import SyncResponse
 
-    found = parse_response(SyncResponse, content)
-    more = "" if found.done else "; the node is still fetching more"
-    summary = f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
-    typer.echo(summary if found.nodes else "this cluster has no other nodes")
-    for problem in found.problems:
+    response = parse_response(SyncResponse, content)
+    remark = "" if response.done else "; the node is still fetching more"
+    summary = f"asked {len(response.nodes)} other nodes and received {response.files} files{remark}"
+    typer.echo(summary if response.nodes else "this cluster has no other nodes")
+    for problem in response.problems:
         typer.echo(one_line(problem))

@@ -55,12 +55,16 @@ def tournament(
     as_json: JsonOption = False,
 ) -> None:
     """Play every pairing of some players, store the matches, and rate the players of all stored matches."""
-    from ringrift_core.commands.tournament import TournamentArguments, champion_and_newest_nets, format_standings
-    from ringrift_core.commands.tournament import run_tournament_command as run
+    from ringrift_core.commands.tournament import (
+        TournamentArguments,
+        champion_and_newest_nets,
+        format_standings,
+        run_tournament_command,
+    )
 
     if data_dir is not None and out != RESULTS:
         raise typer.BadParameter("use either --data-dir or --out")
-    named = (game, board_type, num_players) != (None, None, None)
+    names_game = (game, board_type, num_players) != (None, None, None)
     key = resolve_game(game, board_type, num_players)
     if not leaderboard_only:
         compile_kernels()
@@ -70,7 +74,7 @@ def tournament(
             arguments = TournamentArguments(key, agents, games, seed, baselines, nets)
             if data_dir is not None:
                 arguments = _adapt_to_cluster(arguments, data_dir)
-            run(arguments, results, lambda line: typer.echo(line, err=True))
+            run_tournament_command(arguments, results, lambda line: typer.echo(line, err=True))
         typer.echo(format_standings(key, results, as_json=as_json))
 
     def play_round() -> None:
@@ -81,20 +85,20 @@ def tournament(
         from ringrift_core.game.config_key import CONFIG_KEYS
 
         folder = NodeFolder(data_dir.absolute())
-        for each in (key,) if named else map(str, CONFIG_KEYS):
-            if nets := champion_and_newest_nets(folder.models, each):
-                play(each, folder.results(each), nets)
+        for game_key in (key,) if names_game else map(str, CONFIG_KEYS):
+            if nets := champion_and_newest_nets(folder.models, game_key):
+                play(game_key, folder.results(game_key), nets)
 
     run_once_or_every(every, play_round)
 
 
 def _adapt_to_cluster(arguments: "TournamentArguments", data_dir: Path) -> "TournamentArguments":
-    """Find the cluster's nets among the players, and use the search of its gauntlets. Both change between rounds."""
+    """Resolve the cluster's nets among the players, and use its gauntlets' search. Both can change between rounds."""
     from p2p.cli.cluster_lookup import ClusterLookup
     from p2p.cli.target_node import NodeTarget
     from ringrift_core.commands.play import parse_agent_names
 
     cluster = ClusterLookup(NodeTarget(data_dir=data_dir))
-    typed = parse_agent_names(arguments.agents) if arguments.agents else ()
-    players = [cluster.localize_player(player, arguments.game) for player in typed]
+    names = parse_agent_names(arguments.agents) if arguments.agents else ()
+    players = [cluster.localize_player(player, arguments.game) for player in names]
     return replace(arguments, agents="", nets=(*players, *arguments.nets), needs_format_1=cluster.schema == 1)

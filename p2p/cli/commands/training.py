@@ -79,8 +79,7 @@ def train(
     as_json: JsonOption = False,
 ) -> None:
     """Train a net on shards; writes a candidate with its lineage."""
-    from ringrift_core.commands.train import default_threads, parse_training_overrides
-    from ringrift_core.commands.train import run_train_command as run
+    from ringrift_core.commands.train import default_threads, parse_training_overrides, run_train_command
 
     game = _choose_game(data_dir, game, board_type, num_players)
     options = {
@@ -97,13 +96,17 @@ def train(
         "precision": precision,
         "device": device,
         "threads": threads or default_threads(processes),
-    } | ({} if root_share is None else {"root_share": root_share})
+    }
+    if root_share is not None:
+        options["root_share"] = root_share
     options |= parse_training_overrides(assignments or [])
     with _open_training_shards(data, data_dir, game, out) as folders:
         if data_dir is not None and "net_version" not in options:
             options["net_version"] = _choose_net_version(data_dir, out)
         compile_kernels()
-        raise typer.Exit(run(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json))
+        raise typer.Exit(
+            run_train_command(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json)
+        )
 
 
 def curve(
@@ -117,13 +120,13 @@ def curve(
 ) -> None:
     """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
     from managers.files.data_folders import list_match_folders
-    from ringrift_core.commands.learning_curve import show_learning_curve as run
+    from ringrift_core.commands.learning_curve import show_learning_curve
 
     _require_paths_or_data_dir(results, data_dir)
     if data_dir is not None:
         game = game or _find_trained_game(data_dir, list_match_folders(data_dir))
         results = list_match_folders(data_dir, game and resolve_game(game, None, None))
-    typer.echo(run(results or [], svg, game, as_json=as_json))
+    typer.echo(show_learning_curve(results or [], svg, game, as_json=as_json))
 
 
 @shards.command("ls")
@@ -193,14 +196,14 @@ def _choose_game(data_dir: Path | None, game: str | None, board_type: str | None
 
 
 def _find_trained_game(data_dir: Path, folders: list[Path]) -> str | None:
-    """If these folders hold several games, the only one of them that the cluster still trains."""
+    """If the folders hold several games and the cluster still trains only one of them, return that game."""
     from managers.machine.node_folder import NodeFolder
 
-    stored = {folder.name for folder in folders}
-    if len(stored) < 2 or not NodeFolder(data_dir).node_state.exists():
+    stored_games = {folder.name for folder in folders}
+    if len(stored_games) < 2 or not NodeFolder(data_dir).node_state.exists():
         return None
-    trained = stored.intersection(_look_up_cluster(data_dir).games)
-    return trained.pop() if len(trained) == 1 else None
+    trained_games = stored_games.intersection(_look_up_cluster(data_dir).games)
+    return trained_games.pop() if len(trained_games) == 1 else None
 
 
 def _look_up_cluster(data_dir: Path) -> "ClusterLookup":
@@ -220,7 +223,7 @@ def _locate_parent(parent: Path, data_dir: Path | None, game: str) -> Path:
 
 
 def _choose_net_version(data_dir: Path, run: Path) -> int | None:
-    """Version 1 for a new run if the cluster accepts no other; None leaves the choice to the run."""
+    """Return net version 1 for a new run if the cluster accepts no other, or None to leave the choice to the run."""
     from managers.promotion.net_importer import NEW_NETS_SCHEMA
     from ringrift_core.training.run_files.run_folder import RUN_FILE
 
@@ -243,9 +246,11 @@ def _open_training_shards(
         with hardlink_shards(folders, run, lambda text: typer.echo(text, err=True)) as snapshot:
             yield snapshot
         return
-    given = {path.resolve() for path in expand_shard_folders(folders, game)}
-    for node in {NodeFolder(parent) for path in given for parent in path.parents}:
-        fetched = node.fetched_shards(game)
-        if node.shards(game) in given and fetched not in given and fetched.is_dir():
+
+    # Tell a user who has named only a node's own shards that it also has those of other nodes.
+    given_folders = {path.resolve() for path in expand_shard_folders(folders, game)}
+    for node in {NodeFolder(parent) for path in given_folders for parent in path.parents}:
+        fetched_folder = node.fetched_shards(game)
+        if node.shards(game) in given_folders and fetched_folder not in given_folders and fetched_folder.is_dir():
             typer.echo(f"note: this leaves out the games of other nodes; --data-dir {node.root} uses all", err=True)
     yield tuple(folders)

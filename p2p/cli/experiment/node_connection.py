@@ -36,7 +36,7 @@ NET_SUFFIXES = frozenset({".pth", ".pt", ".safetensors"})
 
 
 class ExperimentCliSession:
-    """One command's use of a node; a node that `is_temporary` ends with the command."""
+    """One command's use of a node. If `is_temporary`, the node ends with the command."""
 
     def __init__(self, node: NodeTarget, *, as_json: bool, is_temporary: bool) -> None:
         self._node = node
@@ -52,12 +52,15 @@ class ExperimentCliSession:
         cluster = ClusterLookup(self._node)
 
         def upload(player: str) -> str:
+            """If a player is a local file, upload it and name it by its digest."""
             typed_net, _search = split_player(cluster.nets, player)
             if not os.path.isfile(typed_net) and any(net.name == typed_net for net in cluster.nets):
                 return player
             name = parse_player(player)[0]
-            if Path(name).suffix not in NET_SUFFIXES and not (Path(name).parent.parts and Path(name).is_file()):
+            is_path_to_file = Path(name).parent.parts and Path(name).is_file()
+            if Path(name).suffix not in NET_SUFFIXES and not is_path_to_file:
                 return player
+
             path = require_net_file(Path(name).expanduser())
             if request.dry_run:
                 raise InvalidArgumentError(
@@ -74,7 +77,7 @@ class ExperimentCliSession:
         self.print_report(report, wait=(wait or self._is_temporary) and not request.dry_run, is_new=True)
 
     def print_report(self, report: ExperimentReport, *, wait: bool = False, is_new: bool = False) -> None:
-        """Print the plan and the result, with `wait` the final one."""
+        """Print the plan and the result so far. With `wait`, wait for the final result."""
         if not self._as_json:
             title = f"Experiment {report.id}" if report.id else "Plan"
             typer.echo("\n  ".join([f"{title}: {report.name}", *report.plan]))
@@ -127,11 +130,15 @@ def _format_result(report: ExperimentReport, *, is_new: bool) -> Iterator[str]:
 def connect_or_start_node(
     url: str | None, data_dir: Path | None, *, as_json: bool, computes: bool = False, may_create: bool = False
 ) -> Iterator[ExperimentCliSession]:
-    """A session with the node that the options name. A temporary one runs trials only if the command `computes`."""
+    """Open a session with the node that the options name, starting a temporary node in a stopped folder.
+
+    A temporary node runs trials only if `computes` is set, and uses a new folder only if `may_create` is.
+    """
     has_url = url is not None or any(copy_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
         data_dir = Path()
     node = resolve_node_target(url, data_dir)
+
     may_run = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
     is_temporary = may_run and not is_node_running(node.data_dir)
     with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
@@ -155,12 +162,12 @@ def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with ThreadPoolExecutor(1, "node") as pool:
-        running = pool.submit(asyncio.run, run())
+        node_task = pool.submit(asyncio.run, run())
         try:
-            wait_for_futures([ready, running], return_when=FIRST_COMPLETED)
-            if running.done():
-                running.result()
+            wait_for_futures([ready, node_task], return_when=FIRST_COMPLETED)
+            if node_task.done():
+                node_task.result()
             yield
         finally:
             stop.set_result(None)
-            running.result()
+            node_task.result()

@@ -17,7 +17,7 @@ GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to it
 
 
 def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
-    """One variant for each combination of the values in `KEY=A,B`; repeating a key adds values too."""
+    """Return one variant for each combination of the values in `KEY=A,B`. Repeating a key also adds values."""
     grid: dict[str, list[str]] = {}
     for assignment in assignments:
         key, equals, values = (part.strip() for part in assignment.partition("="))
@@ -27,24 +27,26 @@ def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
         if GROUPED_NUMBER.search(values):
             raise typer.BadParameter(f"{key}: commas separate values; write numbers like 0.003 or 1000")
         grid.setdefault(key, []).extend(value.strip() for value in values.strip("[],").split(","))
-    if (count := prod(map(len, grid.values()))) > VARIANTS_MAX:
+
+    count = prod(map(len, grid.values()))
+    if count > VARIANTS_MAX:
         raise typer.BadParameter(f"these values make {count} variants; an experiment can have {VARIANTS_MAX}")
     return [dict(zip(grid, values, strict=True)) for values in product(*grid.values())]
 
 
 def build_request(share: str | None, budget: str | None, **fields: object) -> ExperimentRequest:
-    """The request with the options that were given."""
+    """Return the request with the options that were given."""
     fields["share"] = None if share is None else parse_fraction(share)
     fields["budget_s"] = None if budget is None else parse_budget_seconds(budget)
     try:
         return ExperimentRequest.model_validate({name: value for name, value in fields.items() if value is not None})
     except ValidationError as error:
-        first = error.errors()[0]
-        raise typer.BadParameter(f"{first['loc'][0]}: {first['msg']}") from None
+        problem = error.errors()[0]
+        raise typer.BadParameter(f"{problem['loc'][0]}: {problem['msg']}") from None
 
 
 def parse_fraction(text: str) -> float:
-    """A share from 25%, 25 or 0.25."""
+    """Parse a share that is written as 25%, 25 or 0.25."""
     try:
         number = float(text.strip().removesuffix("%"))
     except ValueError:
@@ -56,7 +58,10 @@ def parse_fraction(text: str) -> float:
 
 
 def parse_budget_seconds(text: str) -> float:
-    """Seconds from 90m, 1h30m or 1.5h."""
+    """Parse a duration such as 90m, 1h30m or 1.5h into seconds."""
     text = text.lower().replace(" ", "")
     decimal = re.fullmatch(r"([0-9]*[.][0-9]+)([dhms])", text)
-    return float(decimal[1]) * parse_duration(f"1{decimal[2]}") if decimal else parse_duration(text)
+    if decimal is None:
+        return parse_duration(text)
+    number, unit = decimal.groups()
+    return float(number) * parse_duration(f"1{unit}")

@@ -198,7 +198,10 @@ for action, summary in GAME_COMMANDS.items():
 
 
 def _parse_assignments(assignments: list[str]) -> dict[str, str]:
-    """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
+    """Split `KEY=VALUE` arguments. `KEY VALUE` also works for a single setting.
+
+    The values stay text: the node parses them, since it may be newer than this command.
+    """
     with pause_gc_for_imports():
         from ringrift_core.config.settings_patch import reject_per_node_key
 

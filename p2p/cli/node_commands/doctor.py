@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 
 JSON_FORMAT = "ringrift.doctor/1"
 GPU_JSON_FORMAT = "ringrift.doctor.gpu/1"
-FAILED, NO_GPU = 1, 2  # exit codes
+FAILED = 1  # exit code if a check fails
+NO_GPU = 2  # exit code of --gpu without a usable GPU
 
 
 def doctor(
@@ -58,9 +59,10 @@ def doctor(
     )
     if gpu:
         raise typer.Exit(run_gpu_benchmark(settings, sources, game, size, as_json))
+
     peer_addresses = None if peers is None else parse_peers_option(peers)
     findings = run_checks(collect_facts(settings, sources, peer_addresses, copy_environment(), now_s))
-    failed = any(it.severity is Severity.CRITICAL for it in findings)
+    failed = any(finding.severity is Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]
         typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not failed, "findings": rows}))
@@ -70,7 +72,7 @@ def doctor(
 
 
 def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str, size: str, as_json: bool) -> int:
-    """Run `doctor --gpu`; returns its exit code."""
+    """Run `doctor --gpu`. Returns its exit code."""
     import asyncio
     import json
     import tempfile
@@ -97,26 +99,31 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "
             "measurement; pause the node: ringrift-p2p nodes pause NODE --for 15m"
         )
+
     plan = GpuBenchmarkPlan(game=str(ConfigKey.parse_typed(game)), size=size)
     probe = GpuProbe(time.monotonic, visible=visible_gpus(), programs=True)
     with tempfile.TemporaryDirectory(prefix="ringrift-doctor-") as folder:
         benchmark = GpuBenchmark(settings, plan, Path(folder), probe, lambda line: typer.echo(line, err=True))
-        found = asyncio.run(benchmark.run())
-    findings = assess_gpu_benchmark(found)
+        measurements = asyncio.run(benchmark.run())
+
+    findings = assess_gpu_benchmark(measurements)
     passed = all(finding.severity is not Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]
-        report = {"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": found.model_dump()}
+        report = {"form": GPU_JSON_FORMAT, "ok": passed, "findings": rows, "measured": measurements.model_dump()}
         typer.echo(json.dumps(report))
     else:
         typer.echo("\n".join(format_findings(findings)))
-    return NO_GPU if not has_usable_gpu(found) else 0 if passed else FAILED
+
+    if not has_usable_gpu(measurements):
+        return NO_GPU
+    return 0 if passed else FAILED
 
 
 def load_settings_or_defaults(
     load: "Callable[[dict[str, Plain]], LoadedSettings]", data_dir: Path | None
 ) -> "tuple[Settings, SettingsFacts]":
-    """Load the settings, or the defaults if they cannot be read; returns them with the problems found."""
+    """Load the settings, or the defaults if they cannot be read. Returns them with the problems found."""
     from pydantic import ValidationError
 
     from p2p.doctor.facts import SettingsFacts

@@ -19,7 +19,7 @@ from p2p.cli.target_node import (
 from p2p.transport.client.errors import NodeUnreachable
 
 PAGE = 200  # events in a response
-PAUSE_S = 1.0  # between two requests when there was nothing new
+PAUSE_S = 1.0  # pause before the next request when there was nothing new
 OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 
 
@@ -80,6 +80,7 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
             outage_s += PAUSE_S
             time.sleep(PAUSE_S)
             continue
+
         outage_s = 0.0
         page = parse_response(EventsResponse, content)
         if page.gap and cursor is not None:
@@ -88,19 +89,21 @@ def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_j
                 "number comes from another data folder",
                 err=True,
             )
-        for line in map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, page.events):
+        lines = map(json.dumps, json.loads(content)["events"]) if as_json else map(format_event, page.events)
+        for line in lines:
             typer.echo(line)
         count += len(page.events)
-        before = cursor
+
+        previous_cursor = cursor
         cursor = page.next
-        if not page.events or cursor == before:
+        if not page.events or cursor == previous_cursor:
             if not follow:
                 return count
             time.sleep(PAUSE_S)
 
 
 def build_events_path(since: str | None, types: list[str]) -> str:
-    """The path and query for the events after a number."""
+    """Build the path that requests the events after the cursor `since`."""
     query = {"limit": str(PAGE)}
     if since is not None:
         query["since"] = since

@@ -18,7 +18,8 @@ def guard(context: typer.Context) -> None:
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", type=Path, default=Path())
-    ensure_temporary_folder(parser.parse_known_args(context.args)[0].data_dir)
+    options, _node_options = parser.parse_known_args(context.args)
+    ensure_temporary_folder(options.data_dir)
     raise typer.Exit(asyncio.run(run_with_watchdog(context.args, copy_environment(), LinePrinter())))
 
 

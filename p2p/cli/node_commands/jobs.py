@@ -52,8 +52,8 @@ def _list_or_show_jobs(
     elif job_id is not None:
         typer.echo("\n".join(format_job(parse_response(JobResponse, content))))
     else:
-        found = parse_response(JobsResponse, content)
-        make_console().print(jobs_table(found.jobs, found.total))
+        response = parse_response(JobsResponse, content)
+        make_console().print(jobs_table(response.jobs, response.total))
 
 
 @jobs.command()
@@ -96,7 +96,7 @@ def cancel(
 
 
 def validate_job_id(job_id: str) -> str:
-    """The id of a job if it is safe to use in a path; BadParameter if not."""
+    """Return the id of a job if it is safe to use in a path. Raises BadParameter if not."""
     if not job_id.strip(".") or quote(job_id, safe="") != job_id:
         raise typer.BadParameter(f"{job_id[:100]!r} is not a job id; `ringrift-p2p jobs` lists them")
     return job_id
@@ -120,32 +120,34 @@ def _print_saved_log_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> N
 
 
 def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) -> None:
-    """Fetch page by page; a job that has moved continues with the log of its new node."""
+    """Print a job's log page by page. If the job moves, continue with the log on its new node."""
     from p2p.api.schemas.responses import JobLogResponse
 
     path = f"/jobs/{validate_job_id(job_id)}/log"
-    at = 0
+    offset = 0
     log_node = ""
     outage_s = 0.0
     note = ""
     while True:
         try:
-            content = call_node(node, f"{path}?{urlencode({'from': at})}")
+            content = call_node(node, f"{path}?{urlencode({'from': offset})}")
         except NodeUnreachable:
             if not follow or not log_node or outage_s >= OUTAGE_MAX_S:
                 raise
             outage_s += POLL_S
             time.sleep(POLL_S)
             continue
+
         outage_s = 0.0
         page = parse_response(JobLogResponse, content)
         if log_node and page.node != log_node:
             typer.echo(f"note: {job_id} is on {page.node} now", err=True)
-            at = 0
+            offset = 0
             log_node = page.node
             continue
-        at = page.next
+        offset = page.next
         log_node = page.node
+
         if as_json:
             typer.echo(content)
         else:

@@ -18,8 +18,9 @@ from p2p.cli.target_node import (
 if TYPE_CHECKING:
     from managers.report.learning.training_curves import LearningCurves
 
-EXPORT_DIGITS = 8
-EMPTIED_FILES = 10  # kept, because TensorBoard without its data server stops at a file that was deleted
+EXPORT_DIGITS = 8  # length of the number that a repeated export adds to its file name
+# This many old exports are emptied, not deleted: TensorBoard without its data server stops at a deleted file.
+EMPTIED_FILES = 10
 
 
 def curves(
@@ -41,9 +42,11 @@ def curves(
     if as_json and csv == Path("-"):
         raise typer.BadParameter("--json and --csv - both use standard output; choose one")
     node = resolve_node_target(url, data_dir)
-    game = str(ConfigKey.parse_typed(game or parse_response(LiveCurves, call_node(node, "/curves")).game))
+    game = game or parse_response(LiveCurves, call_node(node, "/curves")).game
+    game = str(ConfigKey.parse_typed(game))
     content = call_node(node, f"/curves/{game}")
     history = parse_response(LearningCurves, content)
+
     if not history.runs:
         typer.echo(f"no training run of {game} has finished yet", err=True)
     if csv == Path("-"):
@@ -63,17 +66,18 @@ def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> No
     from managers.report.learning.curve_export import encode_tensorboard, tensorboard_filename
     from ringrift_core.errors import StorageError
 
-    first = logdir / game / tensorboard_filename(game)
-    numbered = sorted(first.parent.glob(f"{first.name}.{'[0-9]' * EXPORT_DIGITS}"))
-    earlier = [*first.parent.glob(first.name), *numbered]
-    number = int(numbered[-1].suffix[1:]) + 1 if numbered else 1
-    path = first.with_name(f"{first.name}.{number:0{EXPORT_DIGITS}}") if earlier else first
+    first_file = logdir / game / tensorboard_filename(game)
+    numbered_files = sorted(first_file.parent.glob(f"{first_file.name}.{'[0-9]' * EXPORT_DIGITS}"))
+    old_files = [*first_file.parent.glob(first_file.name), *numbered_files]
+    number = int(numbered_files[-1].suffix[1:]) + 1 if numbered_files else 1
+    path = first_file.with_name(f"{first_file.name}.{number:0{EXPORT_DIGITS}}") if old_files else first_file
     _write_export_file(path, encode_tensorboard(history))
+
     try:
-        for outdated in earlier[-EMPTIED_FILES:]:
-            outdated.write_bytes(b"")
-        for outdated in earlier[:-EMPTIED_FILES]:
-            outdated.unlink()
+        for old_file in old_files[-EMPTIED_FILES:]:
+            old_file.write_bytes(b"")
+        for old_file in old_files[:-EMPTIED_FILES]:
+            old_file.unlink()
     except OSError as error:
         raise StorageError(f"{error.filename}: cannot be replaced: {error.strerror}") from error
 
@@ -83,7 +87,7 @@ def _write_export_file(path: Path, content: bytes) -> None:
 
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(content)  # not by renaming: it may be a pipe
+        path.write_bytes(content)  # not written atomically, because the path may be a pipe
     except OSError as error:
         raise StorageError(f"{path}: cannot be written: {error.strerror}") from error
     typer.echo(f"wrote {path}", err=True)

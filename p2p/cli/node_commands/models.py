@@ -68,6 +68,7 @@ def list_models(
         else:
             typer.echo(f"{parse_response(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
         return
+
     content = call_node(node, "/models")
     if as_json:
         typer.echo(content)
@@ -104,9 +105,9 @@ def download(
     from ringrift_core.storage import write_atomic
 
     with _open_net_client(url, data_dir) as (client, cluster):
-        if bundled := cluster.find_bundled_file(net, game):
-            path = _prepare_download_path(out, f"expert-{bundled.name}", file_sha256(bundled))
-            write_atomic(path, bundled.read_bytes())
+        if bundled_file := cluster.find_bundled_file(net, game):
+            path = _prepare_download_path(out, f"expert-{bundled_file.name}", file_sha256(bundled_file))
+            write_atomic(path, bundled_file.read_bytes())
         else:
             model = client.find(net, game, cluster.games)
             path = _prepare_download_path(out, model.filename, model.sha256)
@@ -130,8 +131,8 @@ def label(
     with _open_net_client(url, data_dir) as (client, cluster):
         if name is None and note is None:
             model = client.find(net, game, cluster.games)
-        elif bundled := bundled_net_name(cluster.nets, net):
-            model = client.add_bundled(bundled, str(cluster.choose_game(game)), name, note)
+        elif bundled_name := bundled_net_name(cluster.nets, net):
+            model = client.add_bundled(bundled_name, str(cluster.choose_game(game)), name, note)
         else:
             model = client.set_label(client.find(net, game, cluster.games).sha256, name, note)
     _print_net_label(model, as_json=as_json)
@@ -141,7 +142,8 @@ def _prepare_download_path(out: Path, filename: str, sha256: str | None) -> Path
     from ringrift_core.registry.model_files import file_sha256
     from ringrift_core.storage import make_folder
 
-    path = out / filename if out.is_dir() or not (out.suffix or out.exists()) else out
+    is_folder = out.is_dir() or not (out.suffix or out.exists())
+    path = out / filename if is_folder else out
     if file_sha256(path) not in {None, sha256}:
         raise typer.BadParameter(f"{path} already exists; delete it, or choose another --out")
     make_folder(path.parent)

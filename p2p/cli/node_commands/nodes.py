@@ -22,7 +22,7 @@ from p2p.cli.target_node import (
 )
 
 POLL_S = 1.0
-RETRY_MAX_S = 30.0  # for a new leader, once a request has been accepted
+RETRY_MAX_S = 30.0  # how long an accepted request waits for a new leader
 
 nodes = typer.Typer(
     help="List the nodes of the cluster; drain, pause, resume or remove one, or read its log.",
@@ -138,16 +138,17 @@ def _print_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
     except RingriftError as error:
         usage = {}
         note = f"roles, use and jobs are not available: {error}"
-    first, *rest = render_members(rows, usage, list_all=list_all)
-    make_console().print(first)
-    for more in rest:
-        make_console().print("", more)
+
+    first_section, *other_sections = render_members(rows, usage, list_all=list_all)
+    make_console().print(first_section)
+    for section in other_sections:
+        make_console().print("", section)
     if note:
         typer.echo(f"note: {note}", err=True)
 
 
 def _validate_node_name(node: str) -> str:
-    """The name of a node if it is safe to use in a path; BadParameter if not."""
+    """Return the name of a node if it is safe to use in a path. Raises BadParameter if not."""
     if not node.strip(".") or quote(node, safe="") != node:
         raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift-p2p nodes` lists them")
     return node
@@ -162,16 +163,16 @@ def _send_node_admin_action(
     wait: bool = False,
     as_json: bool,
 ) -> None:
-    """Send an admin request and print its progress; with `wait`, repeat it until it is done."""
+    """Send an admin request and print its progress. With `wait`, repeat it until it is done."""
     path = f"/admin/nodes/{_validate_node_name(node)}/{action}"
-    shown = ""
+    last_text = ""
     content = call_node(target, path, "POST", dict(body))
     while True:
         progress = parse_json_object(content)
         text = _format_drain_progress(progress)
-        if not as_json and text != shown:
+        if not as_json and text != last_text:
             typer.echo(text)
-            shown = text
+            last_text = text
         if progress.get("done") or not wait:
             break
         time.sleep(POLL_S)
@@ -181,23 +182,25 @@ def _send_node_admin_action(
 
 
 def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]) -> bytes:
-    """Repeat a request that was accepted before; another node may have to become leader first."""
+    """Repeat a request that was accepted before. Another node may have to become leader first."""
     from ringrift_core.errors import RingriftError
 
-    until = time.monotonic() + RETRY_MAX_S
+    deadline = time.monotonic() + RETRY_MAX_S
     while True:
         try:
             return call_node(target, path, "POST", dict(body))
         except RingriftError:
-            if time.monotonic() >= until:
+            if time.monotonic() >= deadline:
                 raise
         time.sleep(POLL_S)
 
 
 def _format_drain_progress(progress: dict[str, object]) -> str:
-    """The node's state, and a line for each pending step."""
+    """Return the node's state, and a line for each pending step."""
     from managers.state.printable_line import one_line
 
     waits = progress.get("waits")
-    left = waits if isinstance(waits, list) else []
-    return "\n".join([one_line(str(progress.get("text"))), *(f"  waiting: {one_line(str(it))}" for it in left)])
+    lines = [one_line(str(progress.get("text")))]
+    if isinstance(waits, list):
+        lines += [f"  waiting: {one_line(str(step))}" for step in waits]
+    return "\n".join(lines)

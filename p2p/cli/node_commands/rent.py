@@ -69,13 +69,15 @@ def rent(
     if url is None and "node.data_dir" in loaded.file_keys:
         data_dir = loaded.settings.node.data_dir
     target = resolve_node_target(url, data_dir)
-    expected = loaded
+
+    effective_settings = loaded
     if file is not None and not end_all:
-        expected = preview_plan(loaded, target, is_remote=url is not None)
-        current = read_current_costs(loaded, target, is_remote=url is not None)
-        print_cost_forecast(expected, current, as_json=as_json and dry_run, to_stderr=not dry_run)
+        effective_settings = preview_plan(loaded, target, is_remote=url is not None)
+        current_costs = read_current_costs(loaded, target, is_remote=url is not None)
+        print_cost_forecast(effective_settings, current_costs, as_json=as_json and dry_run, to_stderr=not dry_run)
     if dry_run:
         return
+
     try:
         if end_all:
             costs = destroy_all_via_node(target)
@@ -85,12 +87,13 @@ def rent(
             rental = loaded.settings.rental
             plan = rental.model_dump(mode="json", include=set(rental.mentioned))
             costs = fetch_costs(target, "/admin/budget", "POST", plan)
-            warn_keep_awake(expected, "the node was already running, so this command does not prevent sleep")
+            warn_keep_awake(effective_settings, "the node was already running, so this command does not prevent sleep")
     except NodeUnreachable:
         if url is not None or (file is None and not end_all):
             raise
         code = destroy_all_without_node(loaded) if end_all else run_machine_renter_node(loaded, as_json=as_json)
         raise typer.Exit(code) from None
+
     if as_json:
         typer.echo(costs.model_dump_json())
     else:
@@ -101,23 +104,23 @@ def rent(
 
 
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
-    """The settings in the file, for a node that rented machines reach and that only people with its token change."""
+    """Load the settings for a node that rents. By default it listens on all interfaces and has an admin token."""
     from p2p.auth.token_credentials import ADMIN_VARIABLE
     from p2p.cli.commands.loop import load_cli_settings
     from ringrift_core.config.environment import copy_environment, read_secret
     from ringrift_core.config.loading import DEFAULT
 
-    folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
-    loaded = load_cli_settings(file, None, [], folder, None)
+    folder_override = {} if data_dir is None else {"node.data_dir": str(data_dir)}
+    loaded = load_cli_settings(file, None, [], folder_override, None)
     node = loaded.settings.node
-    more = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
+    rental_defaults = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
     if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, copy_environment()) is None:
-        more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
-    return load_cli_settings(file, None, [], {**folder, **more}, None)
+        rental_defaults["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
+    return load_cli_settings(file, None, [], {**folder_override, **rental_defaults}, None)
 
 
 def preview_plan(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "LoadedSettings":
-    """The settings with which machines will be rented; prints where these differ from the file."""
+    """Return the settings with which machines will be rented, and print where they differ from the file."""
     from managers.rental.plan_edits import describe_plan_values, find_plan_differences
     from p2p.transport.client.errors import NodeUnreachable
 
@@ -129,16 +132,17 @@ def preview_plan(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: boo
         if is_remote:
             raise
         settings = _preview_stopped_node(loaded)
-    written = loaded.settings.rental.plan
+
+    file_plan = loaded.settings.rental.plan
     plan = settings.rental.plan
-    conflicts = find_plan_differences(written, plan)
+    conflicts = find_plan_differences(file_plan, plan)
     if conflicts:
         typer.echo(
             f"warning: keeping {describe_plan_values(plan, conflicts)}, which an admin has set; to apply the file's "
             "values, run this command again while the node is running",
             err=True,
         )
-    if omitted := [name for name in find_plan_differences(plan, written) if name not in conflicts]:
+    if omitted := [name for name in find_plan_differences(plan, file_plan) if name not in conflicts]:
         typer.echo(f"note: keeping {describe_plan_values(plan, omitted)}, which the file does not mention", err=True)
     return replace(loaded, settings=settings)
 
@@ -146,13 +150,14 @@ def preview_plan(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: boo
 def _preview_running_node(loaded: "LoadedSettings", target: NodeTarget) -> "Settings":
     from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
 
-    in_force = fetch_node_settings(target)
+    node_settings = fetch_node_settings(target)
     rental = loaded.settings.rental
-    warn_unapplied(loaded, in_force, applied={f"rental.{name}" for name in rental.mentioned})
+    warn_unapplied(loaded, node_settings, applied={f"rental.{name}" for name in rental.mentioned})
     # The forecast sends this user's API keys to the providers' URLs, so those never come from another process.
-    numbers = {name: value for name, _ in rental if isinstance(value := in_force.get(f"rental.{name}"), int | float)}
+    values = {name: node_settings.get(f"rental.{name}") for name, _ in rental}
+    numbers = {name: value for name, value in values.items() if isinstance(value, int | float)}
     rental = rental.model_copy(update={**numbers, **dict(fetch_costs(target).plan), **rental.mentioned})
-    return loaded.settings.model_copy(update={"rental": rental, "games": in_force["games"]})
+    return loaded.settings.model_copy(update={"rental": rental, "games": node_settings["games"]})
 
 
 def _preview_stopped_node(loaded: "LoadedSettings") -> "Settings":
@@ -163,7 +168,8 @@ def _preview_stopped_node(loaded: "LoadedSettings") -> "Settings":
 
     rental = loaded.settings.rental
     with suppress(StorageError):  # `read_current_costs` reports it
-        if (ledger := asyncio.run(open_ledger_file(loaded).read())) is not None:
+        ledger = asyncio.run(open_ledger_file(loaded).read())
+        if ledger is not None:
             rental = rental.model_copy(update=dict(apply_plan_for_rent(ledger, rental.plan).plan))
     return loaded.settings.model_copy(update={"rental": rental})
 
@@ -178,7 +184,7 @@ def fetch_costs(
 
 
 def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
-    """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
+    """Return what the cluster has rented and spent, from its running node or else from the ledger on this disk."""
     import asyncio
 
     from managers.rental.cost_report import CostReport, build_cost_report
@@ -199,7 +205,7 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
 
 
 def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
-    """The ledger of the node with these settings."""
+    """Return the ledger of the node with these settings."""
     from managers.machine.node_folder import NodeFolder
     from p2p.rental.ledger_file import LedgerFile
 
@@ -231,7 +237,7 @@ def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
 
 
 def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
-    """Run a node that rents, in the foreground; returns the exit code."""
+    """Run a node that rents, in the foreground. Returns the exit code."""
     import asyncio
 
     from p2p.cli.commands.loop import run_foreground_node
@@ -240,9 +246,9 @@ def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
     from p2p.rental.stopped_node import save_plan_for_next_start
 
     asyncio.run(save_plan_for_next_start(open_ledger_file(loaded), loaded.settings.rental.plan))
-    token = loaded.settings.node.admin_token_file
-    if token is not None and not token.exists():
-        create_admin_token(token)
+    token_file = loaded.settings.node.admin_token_file
+    if token_file is not None and not token_file.exists():
+        create_admin_token(token_file)
     with inhibit_sleep(inhibitor_command()) as problem:
         if problem:
             warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")
@@ -267,21 +273,21 @@ def create_admin_token(path: Path) -> None:
 
 
 def destroy_all_via_node(target: NodeTarget) -> "CostReport":
-    """Have the node that rents destroy all machines; returns when it has proven that none is left."""
+    """Have the renting node destroy all machines, and wait until it has proven that none is left."""
     costs = fetch_costs(target, "/admin/budget", "POST", {"end_all": True})
-    shown = ""
+    last_text = ""
     while not costs.nothing_left:
         text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
-        if text != shown:
+        if text != last_text:
             typer.echo(text, err=True)
-            shown = text
+            last_text = text
         time.sleep(POLL_S)
         costs = fetch_costs(target)
     return costs
 
 
 def destroy_all_without_node(loaded: "LoadedSettings") -> int:
-    """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
+    """Destroy all machines that the node in this folder has rented, without running it. Returns the exit code."""
     import asyncio
 
     from p2p.rental.providers.api_keys import read_api_keys

@@ -30,7 +30,8 @@ def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJso
     from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import UpgradeStatus
 
-    if (settings := _settings_if_node_stopped(url, data_dir)) is None:
+    settings = _settings_if_node_stopped(url, data_dir)
+    if settings is None:
         content = call_node(resolve_node_target(url, data_dir), "/upgrade")
     else:
         content = _offline_upgrade_status(settings).model_dump_json().encode()
@@ -55,7 +56,8 @@ def finalize(
     from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import FinalizeResponse
 
-    if (settings := _settings_if_node_stopped(url, data_dir)) is None:
+    settings = _settings_if_node_stopped(url, data_dir)
+    if settings is None:
         body = {"ignore_offline": ignore_offline}
         content = call_node(resolve_node_target(url, data_dir), "/admin/upgrade/finalize", "POST", body)
     else:
@@ -64,7 +66,7 @@ def finalize(
 
 
 def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settings | None":
-    """The settings for the chosen or current folder, if it has a log and no running node.
+    """Return the settings for the chosen or current folder, if it has a log and no running node.
 
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
     """
@@ -73,7 +75,8 @@ def _settings_if_node_stopped(url: str | None, data_dir: Path | None) -> "Settin
     from p2p.transport.client.unix_socket import is_node_running
     from ringrift_core.config.environment import URL_VARIABLES, copy_environment
 
-    names_url = url is not None or (data_dir is None and any(map(copy_environment().get, URL_VARIABLES)))
+    has_url_variable = any(map(copy_environment().get, URL_VARIABLES))
+    names_url = url is not None or (data_dir is None and has_url_variable)
     root = (data_dir or Path()).absolute()
     if names_url or not NodeFolder(root).log.exists() or is_node_running(root):
         return None
@@ -91,8 +94,8 @@ def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":
             state = consensus.state
         # The node with the log founded the cluster, so it is the first member. Any others follow it.
         members = enumerate(state.members)
-        supported = {node: None if index else SCHEMA_NEWEST for index, node in members}
-        return build_upgrade_status(state.schema_version, supported)
+        schema_by_node = {node: None if index else SCHEMA_NEWEST for index, node in members}
+        return build_upgrade_status(state.schema_version, schema_by_node)
 
     return run_coroutine(load())
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rich.console import Console, RenderableType
 
 NO_TERMINAL_WIDTH = 140  # columns
-WATCH_S = 1.0  # between two requests; a node updates its status once a second
+WATCH_S = 1.0  # pause between two requests; a node updates its status once a second
 WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
 LiveOption = Annotated[bool, typer.Option("--live", help="Check only that the node responds, even without a cluster.")]
 
@@ -44,7 +44,7 @@ def status(
 
 
 def render_node_status(content: bytes) -> "RenderableType":
-    """Render the status of a node, what matters most first; RingriftError if another version wrote it."""
+    """Render the status of a node, what matters most first. Raises RingriftError if another version wrote it."""
     from rich.console import Group
     from rich.text import Text
 
@@ -57,17 +57,17 @@ def render_node_status(content: bytes) -> "RenderableType":
 
 
 def make_console() -> "Console":
-    """The console for tables; NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
+    """Return the console for tables. It is NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
     from rich.console import Console
 
-    found = Console(highlight=False)
-    return found if found.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
+    console = Console(highlight=False)
+    return console if console.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
 
 
 def watch_status(
     node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool, plain: bool = False
 ) -> None:
-    """Show each new status until Ctrl-C, in place on a terminal; NodeUnreachable when the node stops."""
+    """Show each new status until Ctrl-C, in place on a terminal. Raises NodeUnreachable when the node stops."""
     from rich.live import Live
     from rich.text import Text
 

@@ -16,6 +16,8 @@ from p2p.cli.target_node import (
     resolve_node_target,
 )
 
+TOKEN_CHARS_MAX = 4000
+
 tokens = typer.Typer(
     help=(
         "Create, list, revoke and use tokens for guests: machines that run jobs but cannot vote, or people who "
@@ -52,7 +54,9 @@ def create(
             f"a token can last from {FOR_S_MIN // 60} minute to {FOR_S_MAX / 86_400:g} days, not {for_time}",
             param_hint="--for",
         )
-    body = {"for_s": for_s, "uses": uses, **({"look": True} if look else {})}  # older nodes refuse `look`
+    body: dict[str, object] = {"for_s": for_s, "uses": uses}
+    if look:  # older nodes refuse this field
+        body["look"] = True
     _print_tokens(call_node(resolve_node_target(url, data_dir), "/admin/tokens", "POST", body), as_json=as_json)
 
 
@@ -94,13 +98,14 @@ def _print_tokens(content: bytes, *, as_json: bool) -> None:
         return
     from managers.state.printable_line import one_line
 
-    found = parse_json_object(content).get("tokens")
-    rows = [it for it in found if isinstance(it, dict)] if isinstance(found, list) else []
+    entries = parse_json_object(content).get("tokens")
+    rows = [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
     for row in rows:
-        until = datetime.fromtimestamp(float(row.get("until", 0)), UTC)
+        expiry = datetime.fromtimestamp(float(row.get("until", 0)), UTC)
         use = ", opens the dashboard" if row.get("look") else ""
-        typer.echo(f"{one_line(str(row.get('node')))}{use}, until {until:%Y-%m-%d %H:%M} UTC")
+        typer.echo(f"{one_line(str(row.get('node')))}{use}, until {expiry:%Y-%m-%d %H:%M} UTC")
         if token := row.get("token"):
-            typer.echo(f"  {'' if row.get('look') else 'ringrift-p2p tokens use '}{one_line(str(token), 4000)}")
+            command = "" if row.get("look") else "ringrift-p2p tokens use "
+            typer.echo(f"  {command}{one_line(str(token), TOKEN_CHARS_MAX)}")
     if not rows:
         typer.echo("no unused tokens")

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from ringrift_core.config.readers.strict_yaml import Plain
 
 FOLDER = Path("out/cluster")
-END_S = 15.0  # for a node to stop, in addition to jobs.stop_seconds
+END_S = 15.0  # time that a node gets to stop, in addition to jobs.stop_seconds
 TOKEN_BYTES = 32
-PLAY_SIMS = 64  # simulations of the gate
+PLAY_SIMS = 64  # the suggested `play` command searches as much as the gauntlet does
 
 
 def up(
@@ -54,19 +54,23 @@ def up(
     from p2p.local_cluster.launch_plan import SharedNodeOptions, parse_setting_overrides, plan_nodes
     from ringrift_core.system.resources import usable_cores
 
-    sets = parse_setting_overrides(assignments or [])
+    setting_overrides = parse_setting_overrides(assignments or [])
     games = parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}
     if port is not None:
         overrides["node.port"] = port
     loaded = load_cli_settings(config, profile, assignments or [], overrides, games)
+
     node = loaded.settings.node
     reject_custom_certificate(node)
     plans = plan_nodes(node, nodes, node.cores or usable_cores(), many_hosts=sys.platform == "linux", tls=tls)
+
+    # Validate the settings once more, with the peers that the nodes will get.
     load_cli_settings(config, profile, assignments or [], {**overrides, "node.peers": plans[0].peers}, games)
     for warning in (*loaded.remarks, *describe_replaced_settings(loaded, config)):
         typer.echo(f"note: {warning}", err=True)
-    shared = SharedNodeOptions(profile, config, games, sets)
+
+    shared_options = SharedNodeOptions(profile, config, games, setting_overrides)
     with lock_cluster_folder(node.data_dir.absolute()):
         require_free_ports(plans)
         ensure_cluster_token(plans[0].token_file)
@@ -74,7 +78,7 @@ def up(
         for leftover in find_unused_node_folders(plans):
             note = f"note: {leftover} is left over from a larger cluster and was not started; use --nodes to start it"
             typer.echo(note, err=True)
-        spec = build_cluster_spec(loaded, plans, shared, minutes, until_champion=until_champion)
+        spec = build_cluster_spec(loaded, plans, shared_options, minutes, until_champion=until_champion)
         spec = replace(spec, stays=stay and sys.stdout.isatty())
         raise typer.Exit(run_and_display_cluster(spec, node.data_dir.absolute(), plain=plain, as_json=as_json))
 
@@ -83,7 +87,7 @@ def up(
 
 
 def describe_replaced_settings(loaded: "LoadedSettings", file: Path | None) -> Iterator[str]:
-    """A note about the settings in the file that `up` chooses for each node itself, if there are any."""
+    """Yield a note about the settings in the file that `up` chooses for each node itself, if there are any."""
     from p2p.local_cluster.launch_plan import REPLACED_SETTINGS
 
     if replaced := [key for key in loaded.file_keys if key in REPLACED_SETTINGS]:
@@ -91,7 +95,7 @@ def describe_replaced_settings(loaded: "LoadedSettings", file: Path | None) -> I
 
 
 def reject_custom_certificate(node: "NodeSettings") -> None:
-    """ConfigError if the settings name a certificate: it would not cover all addresses of a local cluster."""
+    """Raise ConfigError if the settings name a certificate: it would not cover all addresses of a local cluster."""
     from ringrift_core.config.environment import ConfigError
 
     if node.tls_cert is not None:
@@ -102,7 +106,7 @@ def reject_custom_certificate(node: "NodeSettings") -> None:
 
 @contextmanager
 def lock_cluster_folder(folder: Path) -> Iterator[None]:
-    """Lock the folder against other clusters until the block ends; RingriftError if one uses it."""
+    """Lock the folder against other clusters until the block ends. Raises RingriftError if one uses it."""
     from managers.log.disk import DiskFolder, FolderInUseError
     from ringrift_core.errors import RingriftError
 
@@ -121,27 +125,27 @@ def lock_cluster_folder(folder: Path) -> Iterator[None]:
 
 
 def require_free_ports(plans: "tuple[NodeLaunchPlan, ...]") -> None:
-    """RingriftError if a port that a node needs is not free."""
+    """Raise RingriftError if a port that a node needs is not free."""
     import socket
 
     from p2p.api.server import describe_bind_error
     from ringrift_core.errors import RingriftError
 
-    taken = []
+    failures = []
     for plan in plans:
         try:
             socket.create_server((plan.host, plan.port)).close()
         except OSError as error:
-            taken.append(f"{plan.address} ({describe_bind_error(error)})")
-    if taken:
+            failures.append(f"{plan.address} ({describe_bind_error(error)})")
+    if failures:
         raise RingriftError(
-            f"cannot listen on {', '.join(taken)}: another node or cluster may be using the port, or one that was "
-            "killed is still shutting down; stop it, or choose another --port"
+            f"cannot listen on {', '.join(failures)}: another node or cluster may be using the port, or one that "
+            "was killed is still shutting down; stop it, or choose another --port"
         )
 
 
 def ensure_cluster_token(path: Path) -> None:
-    """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
+    """Create the cluster token, which admits nodes, unless it exists. Only this user can read it."""
     import secrets
 
     from p2p.auth.private_files import create_private_file, remove_group_access
@@ -162,10 +166,10 @@ def ensure_certificate(plan: "NodeLaunchPlan") -> None:
 
 
 def find_unused_node_folders(plans: "tuple[NodeLaunchPlan, ...]") -> list[str]:
-    """Names of node folders that an earlier, larger cluster left."""
-    known = {plan.folder.name for plan in plans}
+    """List the node folders that an earlier, larger cluster has left."""
+    planned_names = {plan.folder.name for plan in plans}
     folder = plans[0].folder.parent
-    return sorted(path.name for path in folder.glob("node-*") if path.is_dir() and path.name not in known)
+    return sorted(path.name for path in folder.glob("node-*") if path.is_dir() and path.name not in planned_names)
 
 
 def build_cluster_spec(
@@ -187,7 +191,7 @@ def build_cluster_spec(
     settings = loaded.settings
     folder = plans[0].folder.parent
     tls = plans[0].tls
-    missing = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
+    needs_kernels = settings.node.runs_jobs and can_cache() and not is_compiled(KernelSet.ALL)
     return LocalClusterSpec(
         plans=plans,
         arguments={plan.name: build_node_arguments(plan, shared) for plan in plans},
@@ -197,7 +201,7 @@ def build_cluster_spec(
         drain_s=settings.jobs.stop_seconds + END_S,
         minutes=minutes,
         until_champion=until_champion,
-        kernels_log=folder / "logs" / "kernels.log" if missing else None,
+        kernels_log=folder / "logs" / "kernels.log" if needs_kernels else None,
         trust=None if tls is None else create_client_context(tls[0]),
     )
 
@@ -206,7 +210,7 @@ def build_cluster_spec(
 
 
 def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_json: bool) -> int:
-    """Run the cluster and show it; returns the exit code."""
+    """Run the cluster and show it. Returns the exit code."""
     import asyncio
     import resource
 
@@ -221,12 +225,15 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
         activity = f"training {', '.join(spec.games)}" if spec.names_games else "training"
         display.show_message(f"{len(spec.plans)} nodes are {activity} in {folder}; press Ctrl-C to stop")
-        if (first := spec.plans[0]).tls is not None:
-            display.show_message(f"to query a node: SSL_CERT_FILE={first.tls[0]} ringrift-p2p status --url {first.url}")
+        if (first_node := spec.plans[0]).tls is not None:
+            display.show_message(
+                f"to query a node: SSL_CERT_FILE={first_node.tls[0]} ringrift-p2p status --url {first_node.url}"
+            )
         result = asyncio.run(run_cluster(spec, display))
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     files = list_champion_files(spec, result)
-    cpu_s = used.ru_utime + used.ru_stime
+    cpu_s = usage.ru_utime + usage.ru_stime
     if as_json:
         line = FinalJsonLine(
             code=result.code,
@@ -243,7 +250,7 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
 
 
 def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") -> dict[str, tuple[str, ...]]:
-    """Paths of the installed champions on the nodes, by game."""
+    """Return the paths of the champions that the nodes have installed, by game."""
     from p2p.local_cluster.status_snapshot import installed_champion
 
     files = {}
@@ -255,7 +262,7 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
 
 
 def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
-    """The final lines: how long it took, where the champions are, how to play against them, and their strength."""
+    """Format the final lines: the time taken, the champions' files, how to play them, and their strength."""
     from managers.report.learning.champion_strength import describe_champions
     from managers.report.text_format import format_short_duration
 
@@ -266,6 +273,7 @@ def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapp
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():
         lines.append(f"play against it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
-    if (status := result.view.leader_status) is not None:
+    status = result.view.leader_status
+    if status is not None:
         lines += describe_champions(status)
     return lines

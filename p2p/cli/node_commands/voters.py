@@ -16,7 +16,7 @@ from p2p.cli.target_node import (
     resolve_node_target,
 )
 
-ID_CHARS = 8  # of a cluster id that a person types
+ID_CHARS = 8  # how many characters of a cluster id a user types to confirm
 
 voters = typer.Typer(
     help="Show the nodes that vote on the replicated state; recover a cluster, or take a stopped node out of one.",
@@ -49,12 +49,13 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
     from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery, recover_as_new_cluster
 
     root = data_dir.absolute()
-    with lock_and_plan_recovery(root) as found:
-        typer.echo("\n".join(found.summary_lines()))
-        _require_confirmation(found.node, yes=yes, what="the name of this node")
-        done = recover_as_new_cluster(found, datetime.now(UTC))
+    with lock_and_plan_recovery(root) as plan:
+        typer.echo("\n".join(plan.summary_lines()))
+        _require_confirmation(plan.node, yes=yes, what="the name of this node")
+        recovery = recover_as_new_cluster(plan, datetime.now(UTC))
     typer.echo(
-        f"this node now forms the new cluster {done.cluster_id} by itself; its old data is kept in {done.archived}"
+        f"this node now forms the new cluster {recovery.cluster_id} by itself; "
+        f"its old data is kept in {recovery.archived}"
     )
     typer.echo(f"start it: ringrift-p2p --data-dir {root}, with --port and your other options")
     typer.echo(
@@ -68,10 +69,10 @@ def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
     from p2p.membership.repair.leave_cluster import leave_cluster, lock_and_plan_leave
 
-    with lock_and_plan_leave(data_dir.absolute()) as found:
-        typer.echo("\n".join(found.summary_lines()))
-        _require_confirmation(found.node, yes=yes, what="the name of this node")
-        archived = leave_cluster(found, datetime.now(UTC))
+    with lock_and_plan_leave(data_dir.absolute()) as plan:
+        typer.echo("\n".join(plan.summary_lines()))
+        _require_confirmation(plan.node, yes=yes, what="the name of this node")
+        archived = leave_cluster(plan, datetime.now(UTC))
     typer.echo("this node has left its cluster; its key, nets and games are unchanged")
     if archived is not None:
         typer.echo(f"its old log is kept in {archived}")
@@ -82,15 +83,15 @@ def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> N
     """Make a stopped node forget a cluster id that it adopted and that was never founded; refused if it has a log."""
     from p2p.membership.repair.leave_cluster import forget_cluster_id, lock_adopted_id
 
-    with lock_adopted_id(data_dir.absolute()) as found:
-        if found is None:
+    with lock_adopted_id(data_dir.absolute()) as adopted_id:
+        if adopted_id is None:
             typer.echo("this node has not adopted a cluster id, so there is nothing to forget")
             return
-        cluster_id = found.adoption.cluster_id
-        typer.echo(f"this node has adopted the cluster id {cluster_id}, proposed by {found.adoption.proposer}")
+        cluster_id = adopted_id.adoption.cluster_id
+        typer.echo(f"this node has adopted the cluster id {cluster_id}, proposed by {adopted_id.adoption.proposer}")
         skip_prompt = yes or not _has_terminal()
         _require_confirmation(cluster_id[:ID_CHARS], yes=skip_prompt, what="the first digits of the cluster id")
-        forget_cluster_id(found)
+        forget_cluster_id(adopted_id)
     typer.echo(f"the node has forgotten the cluster id {cluster_id}; it will adopt another one the next time it starts")
 
 
@@ -114,7 +115,7 @@ def _has_terminal() -> bool:
 
 
 def _require_confirmation(expected: str, *, yes: bool, what: str) -> None:
-    """Ask the user to confirm by typing a word; RingriftError if they type anything else."""
+    """Ask the user to confirm by typing a word. Raises RingriftError if they type anything else."""
     from ringrift_core.errors import RingriftError
 
     if yes:

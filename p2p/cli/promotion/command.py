@@ -27,10 +27,10 @@ DAEMON_CONFIG = Path("config/promotion_daemon.yaml")  # settings of --daemon wit
 def load_promote_settings(
     config: Path | None, data_dir: Path | None, *, daemon: bool, games: tuple[str, ...] | None = None
 ) -> Settings:
-    """Load the settings from file, environment and options; for the daemon, promotion.auto_promote is on.
+    """Load the settings from the file, the environment and the options.
 
-    Without `config` the daemon reads DAEMON_CONFIG, if that exists. `games` are those that the daemon evaluates;
-    None: those in the settings. Without the daemon they are ignored.
+    The daemon turns promotion.auto_promote on, and without `config` reads DAEMON_CONFIG if that exists. It evaluates
+    `games`, or by default the games in the settings. The other modes ignore `games`.
     """
     overrides: dict[str, Plain] = {}
     if data_dir is not None:
@@ -62,10 +62,10 @@ def promote_net(
             result = run_interruptible(promote(settings, request, line.show, http))
     typer.echo(result.model_dump_json() if as_json else format_result(result))
     if sync:
-        where = "nothing was distributed"
+        summary = "nothing was distributed"
         if not dry and result.sha256 is not None:
-            where = run_interruptible(wait_for_champion_install(settings, request.config_key, result.sha256, http))
-        typer.echo(f"--sync-to-cluster: {where}", err=True)
+            summary = run_interruptible(wait_for_champion_install(settings, request.config_key, result.sha256, http))
+        typer.echo(f"--sync-to-cluster: {summary}", err=True)
     return 0 if result.succeeded else 1
 
 
@@ -77,8 +77,9 @@ def run_rollback_command(
     if as_json:
         typer.echo(result.model_dump_json())
     elif result.success:
-        before = _format_version(result.from_version, result.from_sha256)
-        versions = f"{before} is blocked, {_format_version(result.to_version, result.to_sha256)} is champion"
+        old_champion = _format_version(result.from_version, result.from_sha256)
+        new_champion = _format_version(result.to_version, result.to_sha256)
+        versions = f"{old_champion} is blocked, {new_champion} is champion"
         typer.echo(f"{result.model_id}: {versions} ({result.reason})\n{result.canonical_path or 'not installed yet'}")
     else:
         typer.echo(f"{result.model_id}: not rolled back: {result.failure_reason}")
@@ -92,6 +93,6 @@ def _format_version(number: int | None, sha256: str | None) -> str:
 
 
 def run_promotion_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
-    """Evaluate and promote until a signal comes, or the running node that does so ends; returns the exit code."""
+    """Evaluate and promote until a signal comes, or the running node that does so ends. Returns the exit code."""
     run_interruptible(run_or_watch_promotions(settings, interval_s, typer.echo, http))
     return 0

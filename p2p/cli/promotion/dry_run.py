@@ -22,7 +22,7 @@ from ringrift_core.storage import make_folder
 
 
 def dry_run_promotion(settings: Settings, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
-    """Play the gauntlet that the net would have to pass, and keep its games; nothing else changes.
+    """Play the gauntlet that the net would have to pass, and keep its games. Nothing else changes.
 
     An interrupted gauntlet continues where it stopped.
     """

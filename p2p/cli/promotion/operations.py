@@ -87,7 +87,7 @@ async def find_running_node(settings: Settings, http: NodeHttp | None) -> Promot
 
 
 def run_interruptible(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine to its end; SIGINT and SIGTERM cancel it, and KeyboardInterrupt is raised."""
+    """Run a coroutine to its end. SIGINT and SIGTERM cancel it, and KeyboardInterrupt is raised."""
 
     async def main() -> T:
         task = asyncio.current_task()

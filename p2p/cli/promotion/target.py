@@ -25,9 +25,9 @@ GameOptions = tuple[str | None, str | None, int | None]  # --game, --board-type 
 
 
 def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dry_run: bool) -> tuple[Path, ConfigKey]:
-    """The path at which the node finds the net of --model, and its game. Uploads a local file to a remote node.
+    """Return the path at which the node finds the net of --model, and its game. Uploads a file to a remote node.
 
-    NotFinalizedError for a net that must not be registered in the local folder yet.
+    Raises NotFinalizedError for a net that must not be registered in the local folder yet.
     """
     http = cluster.node.http
     if bundled_net_name((), str(path)) and (http is not None or bundled_net_name(cluster.nets, str(path))):
@@ -43,7 +43,7 @@ def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dr
 
 
 def find_rollback_game(cluster: ClusterLookup, board_type: str | None, num_players: int | None) -> ConfigKey:
-    """The game with a champion that fits the options; of several, the one that the cluster trains."""
+    """Choose the game to roll back. If several with a champion fit, prefer the one that the cluster trains."""
     champions = cluster.games_with_champion
     default = resolve_game(None, board_type, num_players)
     if len(champions) > 1 and len(cluster.games) == 1:
@@ -52,7 +52,7 @@ def find_rollback_game(cluster: ClusterLookup, board_type: str | None, num_playe
 
 
 def resolve_rollback_target(cluster: ClusterLookup, typed: str | None, key: ConfigKey) -> str | None:
-    """The number or digest for --to-version. The node resolves numbers, because it refuses ambiguous ones."""
+    """Turn --to-version into a number or a digest. The node resolves numbers, because it refuses ambiguous ones."""
     if typed is None:
         return None
     number = typed.lower().removeprefix("v")
@@ -75,13 +75,14 @@ def _locate_in_folder(cluster: ClusterLookup, path: Path, options: GameOptions) 
 
 
 def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOptions) -> tuple[Path, ConfigKey]:
-    """A file on the node has priority over a local one, as in releases without uploads."""
+    """Find a net on a remote node, or upload it. A file on the node has priority over a local file of that name."""
     game = None
     if any(options):
         game = resolve_game(*options) if path.is_file() else str(cluster.choose_game(*options))
     net = None
     with suppress(UnknownNetError):
         net = cluster.find_net(str(path), game)
+
     with progress_display() as line:
         client = NetClient(cluster.node.client, show_progress=line.show)
         if net is None and client.node_has_net_file(str(path), ConfigKey.parse(resolve_game(*options))):
@@ -89,8 +90,9 @@ def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOpti
                 line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
             return path, cluster.choose_game(*options)
         if path.is_file():
-            sent = client.upload_without_adding(path, game)
-            return Path(str(sent.model_path)), ConfigKey.parse(str(sent.game))
+            upload = client.upload_without_adding(path, game)
+            return Path(str(upload.model_path)), ConfigKey.parse(str(upload.game))
+
     if net is None:
         raise InvalidArgumentError(
             f"{path}: this file does not exist, here or in models/ on the node, and the cluster has no such net; "
@@ -110,19 +112,19 @@ def resolve_model_argument(path: Path, key: ConfigKey, http: NodeHttp | None) ->
 def choose_rollback_game(
     champions: Sequence[str], board_type: str | None, num_players: int | None, default: ConfigKey
 ) -> ConfigKey:
-    """The game with a champion that matches the options, of several the default one.
+    """Choose the game among `champions` that matches the options. If several match, prefer the default.
 
-    PreconditionError if there is none; InvalidArgumentError if the choice is ambiguous.
+    Raises PreconditionError if there is none. Raises InvalidArgumentError if the choice is ambiguous.
     """
     keys = [ConfigKey.parse(name) for name in champions]
-    fits = [it for it in keys if board_type in {None, it.board_type} and num_players in {None, it.players}]
-    if len(fits) == 1:
-        return fits[0]
-    if default in fits:
+    matches = [key for key in keys if board_type in {None, key.board_type} and num_players in {None, key.players}]
+    if len(matches) == 1:
+        return matches[0]
+    if default in matches:
         typer.echo(f"note: several games have champions; rolling back {default} (--game chooses another)", err=True)
         return default
-    if fits:
-        names = [str(it) for it in fits]
+    if matches:
+        names = [str(key) for key in matches]
         raise InvalidArgumentError(
             f"{', '.join(names)} have champions; choose which one to roll back, for example --game {names[0]}"
         )
@@ -131,7 +133,7 @@ def choose_rollback_game(
 
 
 def read_net_config_key(path: Path, default: ConfigKey) -> ConfigKey:
-    """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
+    """Read the game of the net in a file. Returns `default` for an unreadable file, which the promotion reports."""
     with suppress(RingriftError):
         header = parse_zip_comment(read_bounded(path, SIZE_MAX))
         if header is not None:

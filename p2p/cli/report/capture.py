@@ -25,15 +25,15 @@ from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.play import schemas as play
 
-ROWS_MAX = 1000  # of a list, as the views request
-EVENTS_MAX = 8000  # that are scanned; nodes keep some thousand
+ROWS_MAX = 1000  # rows per list, as the dashboard's views request them
+EVENTS_MAX = 8000  # events that are scanned; nodes keep some thousand
 STEPS_MAX = 200  # events that are neither outcomes nor problems
-NETS_MAX = 6  # of a board, with gate and ancestors
+NETS_MAX = 6  # nets per game whose gauntlet and ancestors are recorded
 GAMES_MAX = 24
 LIVE_MAX = 3
-JOBS_MAX = 24  # with history and log
+JOBS_MAX = 24  # jobs whose history and log are recorded
 KINDS = ("training", "gauntlet")  # jobs that are recorded first
-RECORDING_S = 60.0  # after which nothing more is requested: unresponsive nodes take long
+RECORDING_S = 60.0  # nothing more is requested after this time, because unresponsive nodes take long
 
 ResponseT = TypeVar("ResponseT", bound=BaseModel)
 
@@ -44,7 +44,7 @@ class ResponseRecorder:
     def __init__(
         self, fetch: Callable[[str], bytes], free_bytes: int, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        """`fetch` returns the JSON of a GET request, or raises RingriftError."""
+        """Start a recording. `fetch` returns the JSON of a GET request, or raises RingriftError."""
         self.responses: dict[str, bytes] = {}
         self.left_out = 0
         self.fetch = fetch
@@ -53,19 +53,22 @@ class ResponseRecorder:
         self._deadline = monotonic() + RECORDING_S
 
     def fetch_and_store(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
-        """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
+        """Request a route, store the response and return it.
+
+        Returns None if space or time has run out, or if the node refuses. A refusal is stored too.
+        """
         if self._monotonic() > self._deadline:
             self.left_out += 1
             return None
         try:
             content = self.fetch(f"/{route}{query}")
-            found = parse_response(schema, content)
+            response = parse_response(schema, content)
         except NodeUnreachable:
             raise
         except RingriftError as error:
             self.store_if_fits(route, json.dumps({"error": {"message": str(error)}}).encode())
             return None
-        return found if self.store_if_fits(route, content) else None
+        return response if self.store_if_fits(route, content) else None
 
     def store_if_fits(self, route: str, content: bytes) -> bool:
         """Store a response if there is space left."""
@@ -90,62 +93,75 @@ def capture_dashboard_responses(recorder: ResponseRecorder, status: NodeStatus) 
     recorder.fetch_and_store(CostReport, "costs")
     for game in games:
         recorder.fetch_and_store(LiveCurves, f"curves?game={game}")
-    decisive = [] if models is None else list(capture_net_responses(recorder, models.models, games))
+
+    decisive_games = [] if models is None else list(capture_net_responses(recorder, models.models, games))
     for game in games:
         recorder.fetch_and_store(LearningCurves, f"curves/{game}")
-    capture_game_responses(recorder, decisive, games)
+    capture_game_responses(recorder, decisive_games, games)
     if jobs is not None:
         capture_job_responses(recorder, jobs.jobs)
 
 
 def capture_event_responses(recorder: ResponseRecorder) -> None:
-    """The latest events, as one response; routine steps are frequent, so only a few are kept."""
+    """Record the latest events as one response. Routine steps are frequent, so only a few are kept."""
     path = f"/events?limit={ROWS_MAX}"
-    with suppress(RingriftError):  # without them the other views are still worth it
+    with suppress(RingriftError):  # the report is still useful without events
         page = parse_response(responses.EventsResponse, recorder.fetch(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
             page = parse_response(responses.EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
+
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
-        others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
-        latest = tuple(sorted([*steps, *others], key=lambda event: event.seq))
-        recorder.store_if_fits("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
+        other_events = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
+        kept_events = tuple(sorted([*steps, *other_events], key=lambda event: event.seq))
+        recorder.store_if_fits("events", page.model_copy(update={"events": kept_events}).model_dump_json().encode())
 
 
 def capture_net_responses(
     recorder: ResponseRecorder, models: Sequence[ModelRow], games: Iterable[str]
 ) -> Iterator[str]:
-    """Why the latest nets of each board are champions or not; yields the games that decided."""
+    """Record the gauntlets and ancestors of each game's latest nets, and yield the ids of decisive games."""
     digests = {net.sha256 for net in models}
     for game in games:
         nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
         for net in nets[:NETS_MAX]:
             recorder.fetch_and_store(responses.LineageResponse, f"models/{net.sha256}/lineage")
             gate = recorder.fetch_and_store(responses.GauntletReportResponse, f"models/{net.sha256}/gate")
-            for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
-                found = recorder.fetch_and_store(play.DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
-                yield from () if found is None else (position.id for position in found.positions)
+            if gate is None:
+                continue
+            for opponent in {row.sha256 for row in gate.rows} & digests:
+                route = f"models/{net.sha256}/against/{opponent}"
+                response = recorder.fetch_and_store(play.DecisivePositionsResponse, route)
+                if response is not None:
+                    yield from (position.id for position in response.positions)
 
 
 def capture_game_responses(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
-    """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
+    """Record live games, decisive games, and the latest games of each board, preferring those with search data."""
     with suppress(RingriftError):
-        live = parse_response(play.LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
-        shown = [it for it in live if recorder.fetch_and_store(play.GameRecording, f"games/live/{it.id}") is not None]
-        recorder.store_if_fits("games/live", play.LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
-    chosen = list(decisive)
+        live_games = parse_response(play.LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
+        recorded_games = []
+        for live_game in live_games:
+            recording = recorder.fetch_and_store(play.GameRecording, f"games/live/{live_game.id}")
+            if recording is not None:
+                recorded_games.append(live_game)
+        recorder.store_if_fits(
+            "games/live", play.LiveGamesResponse(games=tuple(recorded_games)).model_dump_json().encode()
+        )
+
+    game_ids = list(decisive)
     for game in games:
         with suppress(RingriftError):
-            found = parse_response(play.GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
-            rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
-            chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
-    for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
+            latest_games = parse_response(play.GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
+            rows = sorted(latest_games, key=lambda row: not row.searched)  # stable: the newest first
+            game_ids += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
+    for game_id in list(dict.fromkeys(game_ids))[:GAMES_MAX]:
         recorder.fetch_and_store(play.GameRecording, f"games/{game_id}")
 
 
 def capture_job_responses(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
-    """History, log and curve of some jobs, training runs and gauntlets first."""
+    """Record the history, log and loss curve of some jobs, preferring training runs and gauntlets."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
         recorder.fetch_and_store(responses.JobResponse, f"jobs/{job.id}")
         recorder.fetch_and_store(responses.JobLogResponse, f"jobs/{job.id}/log")

@@ -17,7 +17,7 @@ from p2p.cli.target_node import (
 )
 
 BYTES_MAX = 5_000_000
-HEADER_BYTES = 1000  # within which a report has its marker
+HEADER_BYTES = 1000  # a report has its marker within this many bytes of its start
 
 
 def report(
@@ -37,11 +37,12 @@ def report(
 
     validate_output_file(file, force=force)
     fetch = live_or_offline_fetcher(resolve_node_target(url, data_dir))
-    first = fetch("/status")
-    status = parse_response(NodeStatus, first)
+    status_json = fetch("/status")
+    status = parse_response(NodeStatus, status_json)
     recorder = ResponseRecorder(fetch, BYTES_MAX - len(build_report_page(status.at, {})))
-    recorder.store_if_fits("status", first)
+    recorder.store_if_fits("status", status_json)
     capture_dashboard_responses(recorder, status)
+
     content = build_report_page(status.at, recorder.responses)
     write_atomic(file, content)
     typer.echo(
@@ -53,7 +54,7 @@ def report(
 
 
 def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:
-    """Sends GET requests to a node; if none runs in its data folder, they are served from that folder's files."""
+    """Return a function that sends GET requests to a node, or answers them from its folder if it is stopped."""
     from p2p.transport.client.errors import NodeUnreachable
 
     try:
@@ -63,14 +64,14 @@ def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:
             raise
         from p2p.cli.report.stopped_node import load_offline_node
 
-        stored = load_offline_node(node.data_dir)
+        responder = load_offline_node(node.data_dir)
         typer.echo("no node is running in that folder, so the report has no machines, events or logs", err=True)
-        return stored.handle_get
+        return responder.handle_get
     return lambda path: call_node(node, path)
 
 
 def validate_output_file(file: Path, *, force: bool) -> None:
-    """RingriftError if a page may not be written there: browsers would not open it, or another file would be lost."""
+    """Raise RingriftError if browsers would not open the file, or if writing it would destroy another file."""
     from p2p.cli.report.packer import REPORT_MARKER
     from ringrift_core.errors import RingriftError
 
@@ -83,6 +84,6 @@ def validate_output_file(file: Path, *, force: bool) -> None:
     if file.is_dir():
         raise RingriftError(f"{file} is a folder")
     if file.exists() and not force:
-        with file.open("rb") as found:
-            if REPORT_MARKER not in found.read(HEADER_BYTES):
+        with file.open("rb") as stream:
+            if REPORT_MARKER not in stream.read(HEADER_BYTES):
                 raise RingriftError(f"{file} exists and is not a report; use --force to overwrite it")

@@ -22,30 +22,39 @@ POLICY = "default-src 'none'; script-src data: 'sha256-{}'; style-src data:; img
 
 
 def build_report_page(at: float, responses: Mapping[str, bytes]) -> bytes:
-    """The page with the responses (JSON, by route) that were recorded `at` (unix seconds)."""
+    """Build the page. `responses` has JSON by route, and `at` is the time of the recording in Unix seconds."""
     files = dict(load_dashboard_files())
     page = files.pop(PAGE).plain.decode()
     urls = {name: _to_data_url(name, file) for name, file in files.items()}
-    names = {name: url for name, url in urls.items() if url.startswith("data:text/javascript")}
-    imports = json.dumps({"imports": names})
+
+    # The head gets the import map, and a policy that allows it by its digest.
+    script_urls = {name: url for name, url in urls.items() if url.startswith("data:text/javascript")}
+    imports = json.dumps({"imports": script_urls})
     digest = base64.b64encode(hashlib.sha256(imports.encode()).digest()).decode()
     policy = f'<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">'
     head = f'{HEAD}{REPORT_MARKER.decode()}\n{policy}\n<script type="importmap">{imports}</script>\n'
+
+    # The body gets the responses, as one JSON object.
+    # drop the last comma
     rows = b"".join(escape_json_for_html(route, content) for route, content in responses.items())[:-1]
     record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), rows)
-    page = ASSET_LINK.sub(lambda found: f'"{urls[found[1]]}"', PRELOAD.sub("", page)).replace(HEAD, head)
-    before, after = page.encode().split(BODY.encode())
-    return b'%s%s<script type="application/json" id="record">%s</script>\n%s' % (before, BODY.encode(), record, after)
+    script = b'<script type="application/json" id="record">%s</script>\n' % record
+
+    page = PRELOAD.sub("", page)
+    page = ASSET_LINK.sub(lambda link: f'"{urls[link[1]]}"', page)
+    page = page.replace(HEAD, head)
+    before_body, body = page.encode().split(BODY.encode())
+    return before_body + BODY.encode() + script + body
 
 
 def escape_json_for_html(route: str, content: bytes) -> bytes:
-    """A response escaped for the page, so that no text in it can close its element."""
+    """Encode a response as `"route":JSON,`, escaped so that no text in it can close the script element."""
     return (b"%s:%s," % (json.dumps(route).encode(), content)).replace(b"<", b"\\u003c")
 
 
 def _to_data_url(name: str, file: StaticFile) -> str:
-    """A file as a URL; modules import each other by their names below the folder."""
+    """Encode a file as a `data:` URL. Its relative imports become the names in the import map."""
     folder = posixpath.dirname(name)
     source = file.plain.decode()
-    text = IMPORT.sub(lambda found: found[1] + posixpath.normpath(posixpath.join(folder, found[2])), source)
+    text = IMPORT.sub(lambda match: match[1] + posixpath.normpath(posixpath.join(folder, match[2])), source)
     return f"data:{file.content_type};base64,{base64.b64encode(text.encode()).decode()}"

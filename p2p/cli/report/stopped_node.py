@@ -44,7 +44,7 @@ FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
 
 @dataclass(frozen=True, slots=True)
 class StoppedNodeResponder:
-    """What the folder of a node holds."""
+    """Answers GET requests from the contents of a stopped node's folder."""
 
     state: ClusterState
     status: NodeStatus
@@ -55,7 +55,7 @@ class StoppedNodeResponder:
     spending: SpendingHistory = field(default_factory=SpendingHistory)
 
     def handle_get(self, path: str) -> bytes:
-        """The JSON that the node would respond with; RingriftError if the folder does not hold it."""
+        """Return the JSON that the node would respond with. Raises RingriftError if the folder does not hold it."""
         return self._build_response(path).model_dump_json(by_alias=True).encode()
 
     def _build_response(self, path: str) -> BaseModel:
@@ -78,7 +78,8 @@ class StoppedNodeResponder:
             case ["models", sha256, "lineage"]:
                 return LineageResponse(nets=trace_lineage(self.state, self.registry, games[sha256], sha256))
             case ["models", sha256, "gate"]:
-                if (gate := gate_report_from_state(self.state, games[sha256], sha256)) is not None:
+                gate = gate_report_from_state(self.state, games[sha256], sha256)
+                if gate is not None:
                     return gate
             case ["jobs"]:
                 eta = EtaEstimator(self.state, self.status.at)
@@ -92,7 +93,10 @@ class StoppedNodeResponder:
 
 
 def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
-    """Read the folder of a node, or of the first node of a local cluster; RingriftError if none has worked there."""
+    """Read the folder of a node, or of the first node of a local cluster.
+
+    Raises RingriftError if none has worked there.
+    """
     if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
         data_dir /= FIRST_NODE
     folder = NodeFolder(data_dir.absolute())
@@ -102,6 +106,7 @@ def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
         state, status = run_coroutine(_load_standalone_state(settings))
     else:
         state, status = _load_member_state(settings, folder)
+
     compile_kernels()
     folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
@@ -117,10 +122,10 @@ async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, Node
 
 
 def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
-    """The state as a node of a larger cluster last had it; its log is only read."""
-    with lock_and_plan_recovery(folder.root) as found:
-        state = found.state
-        settings = resolve_settings(apply_stored_node_id(settings, found.node), found.state)
+    """Read the last state and status of a member of a larger cluster, without writing to its log."""
+    with lock_and_plan_recovery(folder.root) as recovery:
+        state = recovery.state
+        settings = resolve_settings(apply_stored_node_id(settings, recovery.node), recovery.state)
     games = tuple(sorted(state.learners)) or settings.games
     inputs = StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)
     return state, build_node_status(inputs)

@@ -19,30 +19,31 @@ UNKNOWN = "unknown"
 DIGEST_CHARS = 10
 GIB = 1 << 30
 MIB = 1 << 20
-LISTED_MAX = 30  # nodes that get a line each
-CAUSES_MAX = 50  # lines; the dashboard has all
+LISTED_MAX = 30  # larger clusters are summarized instead of listed
+CAUSES_MAX = 50  # lines in the table of slowdowns; the dashboard has all
 USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
 NUMERIC_COLUMNS = ("cores", *USAGE_HEADINGS)
 
 
 def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> TerminalTable:
-    """Jobs, a line each, and how many more there are."""
+    """Build the table of jobs. Its last row counts the jobs that are not listed."""
     table = TerminalTable("job", "game", "status", "node", "attempts", "left", "details")
     for job in jobs:
-        left = None if job.left_s is None else format_short_duration(job.left_s)
-        table.add_row(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
+        time_left = None if job.left_s is None else format_short_duration(job.left_s)
+        table.add_row(job.id, job.game, job.status, job.node, job.attempts, time_left, job.progress or job.reason)
     if total > len(table.rows):
         table.add_row(f"and {total - len(table.rows)} more")
     return table
 
 
 def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
-    """Members, a line each; the leader and the voters come first."""
+    """Build the table of members, with the leader and the voters first."""
     headings = ("node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs")
     table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
     roles = {node: row.role for node, row in usage.items()}
     for node in sorted(nodes, key=lambda node: (roles.get(node.node_id) != "leader", not node.voter, node.node_id)):
-        row = usage.get(node.node_id)
+        job_counts = usage[node.node_id].jobs if node.node_id in usage else {}
+        jobs = ", ".join(f"{count} {kind}" for kind, count in sorted(job_counts.items()))
         table.add_row(
             f"{node.node_id} (this one)" if node.self else node.node_id,
             _describe_node_state(node),
@@ -51,7 +52,7 @@ def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> 
             node.addresses[0] if node.addresses else None,
             node.cores,
             *_format_mean_usage([node], usage),
-            (row and ", ".join(f"{count} {kind}" for kind, count in sorted(row.jobs.items()))) or None,
+            jobs or None,
         )
     return table
 
@@ -64,7 +65,7 @@ def _describe_node_state(node: NodeRow) -> str:
 
 
 def _format_mean_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Iterator[str | None]:
-    """The mean use of each resource on the machines that are up."""
+    """Yield the mean use of each resource on the machines that are up."""
     samples = [dict(usage[node.node_id].now) for node in nodes if node.alive and node.node_id in usage]
     for resource in RESOURCES:
         values = [sample[resource] for sample in samples if sample[resource] is not None]
@@ -72,72 +73,85 @@ def _format_mean_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRo
 
 
 def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
-    """Machines that are alike, a line for each group; the largest first."""
+    """Build a table that groups machines with the same hardware, the largest group first."""
     groups: dict[tuple[str, int, int], list[NodeRow]] = {}
     for node in nodes:
         groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
     headings = ("machines", "up", "hardware", "cores each", "GPUs each", "games per hour", *USAGE_HEADINGS)
     table = TerminalTable(*headings, right=NUMERIC_COLUMNS)
-    for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
-        alive = sum(it.alive for it in group)
-        games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
-        table.add_row(len(group), alive, hardware or UNKNOWN, cores, gpus, games, *_format_mean_usage(group, usage))
+    for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda entry: -len(entry[1])):
+        alive_count = sum(node.alive for node in group)
+        games = f"{sum(node.games_per_h or 0.0 for node in group):.0f}"
+        table.add_row(
+            len(group), alive_count, hardware or UNKNOWN, cores, gpus, games, *_format_mean_usage(group, usage)
+        )
     return table
 
 
 def render_members(
     nodes: Sequence[NodeRow], usage: Mapping[str, NodeUsageRow], *, list_all: bool = False
 ) -> list[TerminalTable | str]:
-    """What `ringrift-p2p nodes` prints; of many nodes, the voters, those with a problem, and groups by hardware."""
+    """Render the output of `ringrift-p2p nodes`.
+
+    A large cluster lists only its leader, its voters and the nodes with a problem, and groups all by hardware.
+    """
     if list_all or len(nodes) <= LISTED_MAX:
         all_tables = (nodes_table(nodes, usage), gpus_table(nodes), slowdown_causes_table(nodes))
-        return [it for it in all_tables if it is not None]
-    odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
+        return [table for table in all_tables if table is not None]
+
+    problem_nodes = [
+        node
+        for node in nodes
+        if not node.alive or node.draining or node.unfit or any(gpu.trouble for gpu in node.gpu_devices)
+    ]
     leaders = {name for name, row in usage.items() if row.role == "leader"}
-    names = leaders | {node.node_id for node in odd[:LISTED_MAX]}
-    shown = [node for node in nodes if node.voter or node.node_id in names]
+    names = leaders | {node.node_id for node in problem_nodes[:LISTED_MAX]}
+    listed_nodes = [node for node in nodes if node.voter or node.node_id in names]
     tables = (
-        nodes_table(shown, usage) if shown else None,
-        gpus_table(shown),
+        nodes_table(listed_nodes, usage) if listed_nodes else None,
+        gpus_table(listed_nodes),
         slowdown_causes_table(nodes),
         hardware_groups_table(nodes, usage),
     )
-    summary = f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --all to list every node."
-    return [summary, *(it for it in tables if it is not None)]
+    summary = (
+        f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(problem_nodes)}. "
+        "Use --all to list every node."
+    )
+    return [summary, *(table for table in tables if table is not None)]
 
 
 def gpus_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
-    """The GPUs of the nodes, a line each; None if no node reports any."""
+    """Build the table of GPUs. Returns None if no node reports any."""
     table = TerminalTable("node", "GPU", "name", "load", "memory in use", "jobs")
     for node in nodes:
         for gpu in node.gpu_devices:
             load = UNKNOWN if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} %"
             memory = UNKNOWN
             if gpu.memory_bytes is not None and gpu.memory_free_bytes is not None:
-                taken = gpu.memory_bytes - gpu.memory_free_bytes
-                memory = f"{taken / GIB:.1f} of {gpu.memory_bytes / GIB:.1f} GiB"
+                used_bytes = gpu.memory_bytes - gpu.memory_free_bytes
+                memory = f"{used_bytes / GIB:.1f} of {gpu.memory_bytes / GIB:.1f} GiB"
             jobs = gpu.trouble or ", ".join(gpu.jobs) or None
             table.add_row(node.node_id, gpu.index, gpu.name, load, memory, jobs)
     return table if table.rows else None
 
 
 def slowdown_causes_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
-    """Why machines play less than they should, a line for each cause; None if there is none."""
+    """Build the table of reasons why machines play less than they should. Returns None if there are none."""
     table = TerminalTable("node", "games per hour", "expected", "why")
     for node in nodes:
         for cause in node.causes[: CAUSES_MAX - len(table.rows)]:
-            rates = (None if it is None else f"{it:.0f}" for it in (node.games_per_h, node.expected_per_h))
+            rates = (None if rate is None else f"{rate:.0f}" for rate in (node.games_per_h, node.expected_per_h))
             table.add_row(node.node_id, *rates, cause.text)
     return table if table.rows else None
 
 
 def format_voters_summary(response: VotersResponse) -> list[str]:
-    """The lines that are printed above the table of voters."""
+    """Return the lines that are printed above the table of voters."""
     leader = "no leader" if response.leader_id is None else f"leader {response.leader_id}"
     term = "" if response.term is None else f"term {response.term}, "
     numbers = f"{term}epoch {response.epoch}, seq {response.seq}, version {response.version}"
-    first = f"{leader}, {numbers}, cluster {response.cluster_id or 'none'}, as seen by {response.node_id}"
-    lines = [one_line(first, LINE_CHARS_MAX)]
+    heading = f"{leader}, {numbers}, cluster {response.cluster_id or 'none'}, as seen by {response.node_id}"
+    lines = [one_line(heading, LINE_CHARS_MAX)]
     if not response.voters:
         lines.append("single-node cluster: no voting needed")
     if response.trouble:
@@ -148,30 +162,32 @@ def format_voters_summary(response: VotersResponse) -> list[str]:
 
 
 def voters_table(voters: Iterable[VoterRow]) -> TerminalTable:
-    """Voters, a line each."""
+    """Build the table of voters."""
     table = TerminalTable("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
-    for it in voters:
-        connected = None if it.connected is None else "yes" if it.connected else "no"
-        missing = None if it.missing_s is None else f"{it.missing_s:.0f} s"
-        table.add_row(it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
+    for voter in voters:
+        connected = {True: "yes", False: "no", None: None}[voter.connected]
+        missing = None if voter.missing_s is None else f"{voter.missing_s:.0f} s"
+        table.add_row(
+            voter.node, voter.place, connected, missing, voter.epoch, voter.seq, voter.version, voter.trouble or None
+        )
     return table
 
 
 def models_table(models: Iterable[ModelRow]) -> TerminalTable:
-    """Versions of nets, a line each."""
+    """Build the table of nets."""
     table = TerminalTable("game", "version", "sha256", "role", "status", "vs bundled", "Elo", "made", "MiB", "name")
     for model in models:
         elo = None if model.elo is None else format_elo(model.elo, None, model.elo_bound, model.elo_scale)
         result = format_bundled_result(model.vs_bundled)
         digest = model.sha256[:DIGEST_CHARS]
         size = f"{model.size_bytes / MIB:.1f}"
-        made = to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
-        table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, made, size, model.name)
+        date = to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
+        table.add_row(model.game, model.version, digest, model.role, model.status, result, elo, date, size, model.name)
     return table
 
 
 def daemons_table(daemons: Mapping[str, DaemonRow]) -> TerminalTable:
-    """Services, a line each."""
+    """Build the table of a node's services."""
     table = TerminalTable("daemon", "state", "critical", "restarts", "last error")
     for name, daemon in daemons.items():
         table.add_row(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)

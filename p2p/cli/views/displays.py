@@ -24,7 +24,7 @@ from managers.state.records.base import StateRecord
 from p2p.cli.views.status import StatusRenderFunctions, StatusT, format_activity_line
 
 WAITING_MAX = 256  # pieces of output in the queue
-CLOSE_S = 2.0  # to write the last of them
+CLOSE_S = 2.0  # how long closing waits for the queued output
 
 
 class BackgroundWriter:
@@ -49,12 +49,12 @@ class BackgroundWriter:
         self._thread.join(CLOSE_S)
 
     def enqueue(self, piece: Callable[[], None]) -> None:
-        """Queue a piece of output; dropped if too many wait."""
+        """Queue a piece of output, or drop it if the queue is full."""
         with suppress(queue.Full):
             self._queue.put_nowait(piece)
 
     def _drop_oldest(self) -> None:
-        """Drop the oldest piece; the queue may be empty by now, since the thread takes pieces too."""
+        """Drop the oldest piece. The queue may be empty by now, since the thread takes pieces too."""
         with suppress(queue.Empty):
             self._queue.get_nowait()
 
@@ -86,14 +86,15 @@ class PlainTextDisplay(Generic[StatusT]):
         if outcome.weight != "step":
             self.show_message(format_activity_line(outcome))
 
-    def show_status(self, shown: StatusT, /) -> None:
+    def show_status(self, status: StatusT, /) -> None:
         """Print the lines of the summary that have changed."""
-        if shown.uptime_s - self._summarized_at >= self._renderer.summary_s:
-            self._summarized_at = shown.uptime_s
-            previous = self._summary
-            self._summary = self._renderer.summary(shown)
-            for line in (line for key, line in self._summary.items() if key not in previous):
-                self.show_message(line)
+        if status.uptime_s - self._summarized_at >= self._renderer.summary_s:
+            self._summarized_at = status.uptime_s
+            previous_summary = self._summary
+            self._summary = self._renderer.summary(status)
+            for key, line in self._summary.items():
+                if key not in previous_summary:
+                    self.show_message(line)
 
     def show_message(self, text: str) -> None:
         """Print a message as a line."""
@@ -114,7 +115,7 @@ class JsonLinesDisplay(Generic[StatusT]):
         """Print an outcome."""
         self._print_record(outcome)
 
-    def show_status(self, _shown: StatusT, /) -> None:
+    def show_status(self, _status: StatusT, /) -> None:
         """Print nothing: `ringrift loop --status --json` prints the status."""
 
     def show_message(self, text: str) -> None:
@@ -147,10 +148,10 @@ class LiveDisplay(Generic[StatusT]):
     def show_outcome(self, _outcome: ActivityLine) -> None:
         """Do nothing: the status that is shown next contains the outcome."""
 
-    def show_status(self, shown: StatusT, /) -> None:
+    def show_status(self, status: StatusT, /) -> None:
         """Redraw the display."""
-        self._last = shown
-        self._writer.enqueue(lambda: self._live.update(self._view(shown), refresh=True))
+        self._last = status
+        self._writer.enqueue(lambda: self._live.update(self._view(status), refresh=True))
 
     def show_message(self, text: str) -> None:
         """Print a message above the display."""

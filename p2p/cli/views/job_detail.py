@@ -12,17 +12,20 @@ from p2p.cli.views.values import LINE_CHARS_MAX, format_time
 
 DIGEST = re.compile("[0-9a-f]{64}")
 INDENT = "  "
-HISTORY_MAX = 20  # events, the latest
+HISTORY_MAX = 20  # how many of a job's latest events are shown
 
 
 def format_job(job: JobDetail) -> list[str]:
-    """The lines of `ringrift-p2p jobs ID`; what is unknown or does not apply is left out."""
+    """Format the output of `ringrift-p2p jobs ID`, without the fields that are unknown or do not apply."""
     lines = list(_format_fields(_build_summary_fields(job)))
-    task = job.spec | ({"games": "until stopped"} if job.kind == "selfplay" and job.spec.get("games") == 0 else {})
+    task = dict(job.spec)
+    if job.kind == "selfplay" and task.get("games") == 0:
+        task["games"] = "until stopped"
     for title, record in (("Task", task), ("Result", job.outcome or {})):
         fields = {name: value for name, value in record.items() if name not in {"kind", "game"}}
         if section := list(_format_fields(fields, INDENT)):
             lines += ["", title, *section]
+
     if events := job.history[-HISTORY_MAX:]:
         lines += ["", "History" if events == job.history else f"History (the last {HISTORY_MAX} events)"]
         lines += [f"{INDENT}{format_time(event.timestamp)}  {one_line(event.text or event.type)}" for event in events]
@@ -34,7 +37,7 @@ def format_job(job: JobDetail) -> list[str]:
 
 
 def format_log_tail(tail: LogTail) -> list[str]:
-    """The saved lines of an attempt under a heading."""
+    """Return the saved lines of an attempt under a heading."""
     moment = "while it was running" if tail.failure is None else f"when it failed: {tail.failure}"
     return [f"--- attempt on {tail.node}, saved at {format_time(tail.saved_at)} {moment}", *tail.lines]
 
@@ -70,10 +73,10 @@ def _build_summary_fields(job: JobDetail) -> dict[str, object]:
 
 
 def _format_fields(fields: Mapping[str, object], indent: str = "") -> Iterator[str]:
-    """Names and values in two columns; a nested record is indented, and a list of records has a line for each."""
-    present = _drop_empty_fields(fields)
-    width = max(map(len, present), default=0)
-    for name, value in present.items():
+    """Format names and values in two columns. A nested record is indented, and each record of a list gets a line."""
+    filled_fields = _drop_empty_fields(fields)
+    width = max(map(len, filled_fields), default=0)
+    for name, value in filled_fields.items():
         if isinstance(value, dict):
             yield f"{indent}{name}"
             yield from _format_fields(value, indent + INDENT)
@@ -81,7 +84,8 @@ def _format_fields(fields: Mapping[str, object], indent: str = "") -> Iterator[s
             yield f"{indent}{name}"
             yield from (f"{indent}{INDENT}{_format_value(item)}" for item in value)
         else:
-            yield f"{indent}{name:<{width}}  {value if name == 'seed' and type(value) is int else _format_value(value)}"
+            is_seed = name == "seed" and type(value) is int  # a seed must not be rounded
+            yield f"{indent}{name:<{width}}  {value if is_seed else _format_value(value)}"
 
 
 def _drop_empty_fields(fields: Mapping[str, object]) -> dict[str, object]:

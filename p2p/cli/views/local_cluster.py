@@ -44,7 +44,7 @@ LIVENESS_LABELS = {
     "ends": "stopping",
     "does not end": "not stopping",
 }
-REPEAT_S = 5.0  # between two JSON lines on the cluster when nothing changes
+REPEAT_S = 5.0  # the cluster's JSON line is repeated at this interval while nothing changes
 
 
 def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
@@ -60,12 +60,14 @@ def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
     parts += [_render_nodes_table(view), render_section("leader", [describe_leader(view)])]
     parts.append(render_section("waiting", _format_wait_reasons(view, leader)))
     if leader is not None:
-        parts.append(render_section("recent", [format_activity_line(it) for it in leader.recent[-RECENT_MAX:]]))
+        parts.append(
+            render_section("recent", [format_activity_line(outcome) for outcome in leader.recent[-RECENT_MAX:]])
+        )
     return Group(*parts)
 
 
 def describe_leader(view: LocalClusterSnapshot) -> str:
-    """The leader with its epoch and term, or why there is none."""
+    """Return the leader with its epoch and term, or why there is none."""
     leader = view.leader_status
     if leader is None:
         return "none: no node has responded yet"
@@ -94,7 +96,7 @@ def summarize_cluster(view: LocalClusterSnapshot) -> dict[Hashable, str]:
 
 
 def describe_liveness(node: LocalNodeSnapshot) -> str:
-    """Whether a node is responding, or why not."""
+    """Return "yes" for a healthy node, and otherwise its state or the reason why it is not responding."""
     if node.status is None:
         return node.process if node.process != "running" else node.silence_reason
     health = node.status.health
@@ -102,7 +104,7 @@ def describe_liveness(node: LocalNodeSnapshot) -> str:
 
 
 def _liveness_label(node: LocalNodeSnapshot) -> str:
-    """`describe_liveness` for people; the JSON output keeps the values that programs know."""
+    """Reword `describe_liveness` for people. The JSON output keeps the values that programs know."""
     text = describe_liveness(node)
     return LIVENESS_LABELS.get(text, text)
 
@@ -122,10 +124,10 @@ def _render_header(view: LocalClusterSnapshot) -> Text:
 
 
 def _format_running_jobs(view: LocalClusterSnapshot) -> Iterator[str]:
-    """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
-    found = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
-    found.sort(key=lambda it: it[1].kind == "selfplay")
-    yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
+    """Yield a line for each running job, with the progress that its own node reports. Selfplay comes last."""
+    node_jobs = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
+    node_jobs.sort(key=lambda node_job: node_job[1].kind == "selfplay")
+    yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in node_jobs[:BUSY_MAX])
 
 
 def _format_wait_reasons(view: LocalClusterSnapshot, leader: NodeStatus | None) -> list[str]:
@@ -142,10 +144,15 @@ def _render_nodes_table(view: LocalClusterSnapshot) -> TerminalTable:
     return table
 
 
+def _installed_champions(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> dict[str, str]:
+    digests = {game: installed_champion(node, game) for game in view.games}
+    return {game: sha256 for game, sha256 in digests.items() if sha256 is not None}
+
+
 def _format_node_cells(view: LocalClusterSnapshot, node: LocalNodeSnapshot) -> tuple[str, ...]:
     status = node.status
     rate = view.games_per_h(node)
-    nets = [short_digest(sha256) for game in view.games if (sha256 := installed_champion(node, game)) is not None]
+    nets = map(short_digest, _installed_champions(view, node).values())
     return (
         node.plan.name,
         DASH if status is None else status.role,
@@ -187,7 +194,7 @@ class ClusterJsonLine(StateRecord):
     uptime_s: float
     leader_id: str | None
     epoch: int
-    cluster_ids: tuple[str, ...]  # one, once the nodes have found each other
+    cluster_ids: tuple[str, ...]  # has a single entry once the nodes have found each other
     games_per_s: float | None
     champions: dict[str, str]
     missing: tuple[str, ...]  # what is missing until every node has a champion of every game
@@ -205,7 +212,11 @@ class ClusterJsonLinesDisplay(JsonLinesDisplay[LocalClusterSnapshot]):
     def show_status(self, view: LocalClusterSnapshot, /) -> None:
         """Print the cluster if a node's state has changed or REPEAT_S have passed."""
         line = build_cluster_json_line(view, self._wall())
-        state = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
+        state = (
+            line.leader_id,
+            line.missing,
+            *((node.pid, node.process, node.alive, node.role) for node in line.nodes),
+        )
         if state != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
             self._shown = state
             self._shown_at = view.uptime_s
@@ -219,13 +230,13 @@ class FinalJsonLine(StateRecord):
     code: int
     reached: bool  # whether the goal of --until-champion was reached
     seconds: float
-    cpu_s: float  # of all processes that were started
+    cpu_s: float  # CPU time of all processes that were started
     files: dict[str, tuple[str, ...]]  # canonical nets by game
-    vs_bundled: dict[str, BundledNetResult] = Field(default_factory=dict)  # of the rated champions, by game
+    vs_bundled: dict[str, BundledNetResult] = Field(default_factory=dict)  # results of rated champions, by game
 
 
 def build_cluster_json_line(view: LocalClusterSnapshot, at: float) -> ClusterJsonLine:
-    """The state of a cluster as a record."""
+    """Return the state of a cluster as a record."""
     leader = view.leader_status
     return ClusterJsonLine(
         at=at,
@@ -234,7 +245,7 @@ def build_cluster_json_line(view: LocalClusterSnapshot, at: float) -> ClusterJso
         epoch=0 if leader is None else leader.epoch,
         cluster_ids=view.cluster_ids,
         games_per_s=view.games_per_s,
-        champions={} if leader is None else {game: it.sha256 for game, it in leader.champions.items()},
+        champions={} if leader is None else {game: champion.sha256 for game, champion in leader.champions.items()},
         missing=tuple(describe_missing_champions(view)),
         nodes=tuple(
             NodeJsonLine(
@@ -248,7 +259,7 @@ def build_cluster_json_line(view: LocalClusterSnapshot, at: float) -> ClusterJso
                 cores=node.plan.cores,
                 jobs=len(running_jobs(node)),
                 games_per_h=view.games_per_h(node),
-                installed={game: it for game in view.games if (it := installed_champion(node, game)) is not None},
+                installed=_installed_champions(view, node),
                 restarts=node.restarts,
             )
             for node in view.nodes

@@ -22,9 +22,11 @@ def format_result(result: PromotionResult) -> str:
     lines = [TABLE_HEADER] if result.met else []
     matchups: dict[str, OpponentResult | AblationResult] = dict(zip(result.win_rates, result.met, strict=True))
     matchups |= {ablation.opponent: ablation for ablation in result.ablations}
-    for who, matchup in matchups.items():
+    for name, matchup in matchups.items():
         bounds = f"{matchup.low:.1%}-{matchup.high:.1%}"
-        lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")
+        lines.append(
+            f"{name:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}"
+        )
     if result.vs_bundled is not None:
         lines.append(f"The net {result.vs_bundled.summary}")
     if result.elo is not None:

@@ -16,31 +16,31 @@ if TYPE_CHECKING:
 
 
 def render_costs(costs: CostReport) -> RenderableType:
-    """What is spent, a line for each machine and each kind, and why no more machines are rented."""
+    """Render the spending, followed by tables of the machines and of their kinds."""
     parts: list[RenderableType] = [Text(line) for line in format_cost_summary(costs)]
     if costs.machines:
         machines = TerminalTable("machine", "node", "kind", "phase", "$ per hour", "$", "games")
-        for it in costs.machines:
-            phase = f"{it.phase}: {it.why}" if it.why else it.phase
-            texts = (it.name, it.node, f"{it.provider}, {it.kind}", phase)
-            numbers = (f"{it.dollars_per_hour:.3f}", f"{it.dollars:.2f}", str(it.games))
+        for machine in costs.machines:
+            phase = f"{machine.phase}: {machine.why}" if machine.why else machine.phase
+            texts = (machine.name, machine.node, f"{machine.provider}, {machine.kind}", phase)
+            numbers = (f"{machine.dollars_per_hour:.3f}", f"{machine.dollars:.2f}", str(machine.games))
             machines.add_row(*texts, *numbers)
         parts += ["", machines]
     if costs.kinds:
         kinds = TerminalTable("kind", "hours", "$", "games per $", "Elo per $")
         for kind in costs.kinds:
-            rates = ("-" if it is None else f"{it:.1f}" for it in (kind.games_per_dollar, kind.elo_per_dollar))
+            rates = ("-" if rate is None else f"{rate:.1f}" for rate in (kind.games_per_dollar, kind.elo_per_dollar))
             kinds.add_row(kind.kind, f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
         parts += ["", kinds]
     return Group(*parts)
 
 
 def format_cost_summary(costs: CostReport) -> list[str]:
-    """The money, and what waits for what."""
+    """Format the spending, the reason why no more machines are rented, and any problems."""
     plan = costs.plan
-    lasts = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"
+    time_left = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"
     lines = [
-        f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars spent{lasts}",
+        f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars spent{time_left}",
         f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "
         f"{len(costs.machines)} of at most {plan.max_nodes} machines",
     ]
@@ -54,12 +54,12 @@ def format_cost_summary(costs: CostReport) -> list[str]:
     if costs.waits:
         lines.append(f"not renting more machines: {costs.waits}")
     lines += [f"would rent: {count} x {offer}" for offer, count in Counter(costs.would_rent).items()]
-    lines += [f"trouble: {it}" for it in costs.troubles]
-    return [one_line(it) for it in lines]
+    lines += [f"trouble: {problem}" for problem in costs.troubles]
+    return [one_line(line) for line in lines]
 
 
 def format_forecast(forecast: "CostForecast") -> list[str]:
-    """The expected machines, cost, duration and load."""
+    """Return the expected machines, cost, duration and load."""
     owner = forecast.owner
     notes = [f"note:      {one_line(note)}" for note in forecast.notes]
     if not forecast.machines:

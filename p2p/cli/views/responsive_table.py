@@ -14,22 +14,23 @@ from managers.state.printable_line import one_line
 
 DASH = "-"
 CELL_CHARS_MAX = 1000
-GAP = 2  # between columns
-WORD_MAX = 32  # columns; longer words, such as paths, may be broken
+GAP = 2  # spaces between two columns
+WORD_MAX = 32  # words that are wider than this, such as paths, may be broken
 
 
 class TerminalTable:
     """A table with headings, which `Console.print` accepts."""
 
     def __init__(self, *headings: str, right: Collection[str] = ()) -> None:
-        """The columns named in `right` hold numbers."""
+        """Create an empty table. The columns named in `right` are aligned to the right."""
         self._headings = headings
         self._right = right
         self.rows: list[tuple[str, ...]] = []
 
     def add_row(self, *cells: object) -> None:
-        """Add a row; None is shown as a dash, and a list has a line for each item."""
-        self.rows.append((*map(_format_cell, cells), *[""] * (len(self._headings) - len(cells))))
+        """Add a row. None is shown as a dash, and a list has a line for each item."""
+        padding = [""] * (len(self._headings) - len(cells))
+        self.rows.append((*map(_format_cell, cells), *padding))
 
     def __rich_console__(self, _console: Console, options: ConsoleOptions) -> RenderResult:
         columns = list(zip(self._headings, *self.rows, strict=True))
@@ -37,24 +38,24 @@ class TerminalTable:
         yield self._render_as_blocks() if widths is None else self._render_as_columns(widths)
 
     def _render_as_columns(self, widths: Sequence[int]) -> table.Table:
-        shown = table.Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0))
+        grid = table.Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0))
         for heading, width in zip(self._headings, widths, strict=True):
             side: JustifyMethod = "right" if heading in self._right else "left"
-            shown.add_column(heading, width=width, overflow="fold", justify=side)
+            grid.add_column(heading, width=width, overflow="fold", justify=side)
         for row in self.rows:
-            shown.add_row(*map(Text, row))
-        return shown
+            grid.add_row(*map(Text, row))
+        return grid
 
     def _render_as_blocks(self) -> table.Table:
-        shown = table.Table.grid(padding=(0, GAP, 0, 0))
-        shown.add_column(style="bold", width=max(len(word) for it in self._headings for word in it.split()))
-        shown.add_column(overflow="fold")
+        grid = table.Table.grid(padding=(0, GAP, 0, 0))
+        grid.add_column(style="bold", width=max(len(word) for heading in self._headings for word in heading.split()))
+        grid.add_column(overflow="fold")
         for row in self.rows:
-            shown.add_row()
+            grid.add_row()
             for heading, cell in zip(self._headings, row, strict=True):
                 if cell not in {"", DASH}:
-                    shown.add_row(heading, Text(cell))
-        return shown
+                    grid.add_row(heading, Text(cell))
+        return grid
 
 
 def _format_cell(cell: object) -> str:
@@ -64,12 +65,15 @@ def _format_cell(cell: object) -> str:
 
 
 def _fit_column_widths(columns: Sequence[Sequence[str]], width_max: int) -> list[int] | None:
-    """Each column gets the width of its longest word, and longer cells share the rest; None if words do not fit."""
-    widths = [min(WORD_MAX, max(cell_len(word) for cell in it for word in cell.split())) for it in columns]
+    """Choose the width of each column. Returns None if the longest words do not fit side by side."""
+    widths = [min(WORD_MAX, max(cell_len(word) for cell in column for word in cell.split())) for column in columns]
     if sum(widths) > width_max:
         return None
-    wanted = [max(cell_len(line) for cell in it for line in cell.splitlines()) for it in columns]
-    modest_first = sorted(range(len(columns)), key=lambda it: wanted[it] - widths[it])
-    for served, column in enumerate(modest_first):
-        widths[column] = min(wanted[column], widths[column] + (width_max - sum(widths)) // (len(columns) - served))
+
+    # Share the spare width equally. Columns that need little go first, so that the others get what they leave.
+    full_widths = [max(cell_len(line) for cell in column for line in cell.splitlines()) for column in columns]
+    order = sorted(range(len(columns)), key=lambda index: full_widths[index] - widths[index])
+    for position, index in enumerate(order):
+        fair_share = (width_max - sum(widths)) // (len(columns) - position)
+        widths[index] = min(full_widths[index], widths[index] + fair_share)
     return widths

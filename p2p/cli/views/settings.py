@@ -15,14 +15,14 @@ from p2p.cli.views.values import format_value
 from ringrift_core.config.settings_catalog import all_settings, unknown_setting_error
 
 
-def format_settings(found: ConfigResponse, path: str | None) -> list[str]:
-    """Format the settings at or below a path, a line each; ConfigError if there are none."""
+def format_settings(response: ConfigResponse, path: str | None) -> list[str]:
+    """Format the settings at or below a path, a line each. Raises ConfigError if there are none."""
     lines = []
-    for name, value in _flatten_settings(found.settings, "", found.provenance.keys()):
+    for name, value in _flatten_settings(response.settings, "", response.provenance.keys()):
         if path is None or name == path or name.startswith(f"{path}."):
-            known = all_settings().get(name)
-            meaning = "unknown to this version" if known is None else known.meaning
-            source = format_value(found.provenance.get(name, "default"))
+            setting = all_settings().get(name)
+            meaning = "unknown to this version" if setting is None else setting.meaning
+            source = format_value(response.provenance.get(name, "default"))
             lines.append(f"{format_value(name)}: {format_value(value)} ({source}): {meaning}")
     if path is not None and not lines:
         raise unknown_setting_error(path)
@@ -30,7 +30,7 @@ def format_settings(found: ConfigResponse, path: str | None) -> list[str]:
 
 
 def format_settings_change(result: ConfigChangeResult) -> Iterator[str]:
-    """The values that a request has changed, and the revision."""
+    """Yield the values that a request has changed, and the revision."""
     changes = [change for change in result.changes if change.before != change.after or result.changed]
     yield from map(_format_change, changes)
     if result.changed:
@@ -40,25 +40,26 @@ def format_settings_change(result: ConfigChangeResult) -> Iterator[str]:
 
 
 def format_history(history: ConfigHistory) -> Iterator[str]:
-    """Each revision with its changes."""
+    """Yield a line for each revision, followed by its changes."""
     if not history.revisions:
         yield f"no history yet: each node uses its own settings until you run `{FINALIZE_COMMAND}`"
     for entry in history.revisions:
-        at = f"{datetime.fromtimestamp(entry.at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+        time = f"{datetime.fromtimestamp(entry.at, UTC):%Y-%m-%d %H:%M:%S} UTC"
         reason = f": {format_value(entry.reason)}" if entry.reason else ""
-        yield f"revision {entry.revision}  {at}  {entry.source} by {format_value(entry.by)}{reason}"
+        yield f"revision {entry.revision}  {time}  {entry.source} by {format_value(entry.by)}{reason}"
         yield from (f"  {_format_change(change)}" for change in entry.changes)
 
 
 def format_settings_diff(config: ClusterConfig) -> Iterator[str]:
-    """The settings that are not at their default, or not at the value with which the node was started."""
+    """Yield the settings that are not at their default, or not at the value with which the node was started."""
     lines = []
     for setting in config.settings:
-        local = config.local.get(setting.key, setting.value)
-        others = [f"default {format_value(setting.default)}"] if setting.default != setting.value else []
-        others += [f"this node was started with {format_value(local)}"] if local != setting.value else []
-        if others:
-            details = "; ".join((format_value(setting.source), *others))
+        local_value = config.local.get(setting.key, setting.value)
+        differences = [f"default {format_value(setting.default)}"] if setting.default != setting.value else []
+        if local_value != setting.value:
+            differences.append(f"this node was started with {format_value(local_value)}")
+        if differences:
+            details = "; ".join((format_value(setting.source), *differences))
             lines.append(f"{format_value(setting.key)}: {format_value(setting.value)} ({details})")
     yield from lines or ["all cluster-wide settings are at their defaults"]
     if not config.writable:
@@ -70,11 +71,11 @@ def _format_change(change: SettingChange) -> str:
     return f"{format_value(change.key)}: {before}{format_value(change.after)}{'' if change.is_set else ' (default)'}"
 
 
-def _flatten_settings(tree: Mapping[str, object], prefix: str, named: Set[str]) -> Iterator[tuple[str, object]]:
-    """Flatten nested sections into settings by path; `named` are paths of settings, whose values may be objects."""
+def _flatten_settings(tree: Mapping[str, object], prefix: str, setting_paths: Set[str]) -> Iterator[tuple[str, object]]:
+    """Flatten nested sections into pairs of path and value. Objects at `setting_paths` are values, not sections."""
     for name, value in tree.items():
         path = f"{prefix}{name}"
-        if isinstance(value, dict) and path not in named:
-            yield from _flatten_settings(value, f"{path}.", named)
+        if isinstance(value, dict) and path not in setting_paths:
+            yield from _flatten_settings(value, f"{path}.", setting_paths)
         else:
             yield path, value

@@ -30,7 +30,7 @@ JOBS_SHOWN_MAX = 20
 WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
 STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
-PROGRESS_LINES = 5  # for each step to the next champion
+PROGRESS_LINES = 5  # plain output reports each step towards the next champion this many times
 MIB = 1 << 20
 StatusT = TypeVar("StatusT", NodeStatus, "LocalClusterSnapshot")
 
@@ -39,9 +39,9 @@ StatusT = TypeVar("StatusT", NodeStatus, "LocalClusterSnapshot")
 class StatusRenderFunctions(Generic[StatusT]):
     """How the state of a node or of a local cluster is shown to people."""
 
-    view: Callable[[StatusT], RenderableType]  # in a terminal
+    view: Callable[[StatusT], RenderableType]  # renders the live display of a terminal
     summary: Callable[[StatusT], dict[Hashable, str]]  # plain lines; one is printed when its key is new
-    summary_s: float  # between two checks for changes
+    summary_s: float  # interval at which the summary is checked for changes
 
 
 def render_status(status: NodeStatus) -> RenderableType:
@@ -52,23 +52,24 @@ def render_status(status: NodeStatus) -> RenderableType:
 def render_status_body(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [game_configs_table(status)]
-    if (efficiency := status.gpu_efficiency) is not None:
+    efficiency = status.gpu_efficiency
+    if efficiency is not None:
         parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
     learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
     parts += [render_section("learning", learning), render_section("expected", format_next_milestones(status))]
     parts.append(render_section("waiting", format_wait_reasons(status)))
     if status.jobs:
         parts.append(_render_jobs_table(status))
-    parts.append(render_section("recent", [format_activity_line(it) for it in status.recent[-RECENT_MAX:]]))
+    parts.append(render_section("recent", [format_activity_line(outcome) for outcome in status.recent[-RECENT_MAX:]]))
     parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
     return Group(*parts)
 
 
 def format_activity_line(outcome: ActivityLine) -> str:
     """Format an outcome as a line with its local time."""
-    at = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
+    time = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
     subject = "" if outcome.game is None else f"{outcome.game}: "
-    return f"{at} {subject}{outcome.text}"
+    return f"{time} {subject}{outcome.text}"
 
 
 def summarize_game_configs(status: NodeStatus) -> dict[Hashable, str]:
@@ -99,12 +100,12 @@ def format_elo(champion: ChampionStatus) -> str:
 
 
 def format_bundled_result(result: BundledNetResult | None) -> str:
-    """A table cell: the share of games won against the bundled net, with its bounds at 95 %."""
+    """Format the share of games won against the bundled net, with its 95 % bounds, for a table cell."""
     return DASH if result is None else _format_share(result)
 
 
 def render_header(status: NodeStatus) -> Text:
-    """The node and how long it has run, and who has halted it."""
+    """Render the node's name and uptime, and who has halted it."""
     header = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
     if status.running:
         header.append(f"  process {status.pid}, up {format_short_duration(status.uptime_s)}, seq {status.seq}", "dim")
@@ -117,22 +118,22 @@ def render_header(status: NodeStatus) -> Text:
 
 
 def render_advice(status: NodeStatus) -> Iterator[Text]:
-    """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
-    found = build_advice(restore_conditions(status))
-    headline = found.headline
-    others = [it for it in found.advice if it.id != found.headline.id]
+    """Render the headline, followed by the problems and their costs, as in `/advice`."""
+    advice = build_advice(restore_conditions(status))
+    headline = advice.headline
+    other_rows = [row for row in advice.advice if row.id != advice.headline.id]
     if status.running:
         yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
-    for it in others[:ADVICE_SHOWN_MAX]:
-        cost = f" It costs {it.cost}." if it.cost else ""
-        yield Text(one_line(f"{it.text} {it.why}{cost}"), STYLES[it.level])
-    more = len(others) - ADVICE_SHOWN_MAX + found.more
-    if more > 0:
-        yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
+    for row in other_rows[:ADVICE_SHOWN_MAX]:
+        cost = f" It costs {row.cost}." if row.cost else ""
+        yield Text(one_line(f"{row.text} {row.why}{cost}"), STYLES[row.level])
+    hidden_count = len(other_rows) - ADVICE_SHOWN_MAX + advice.more
+    if hidden_count > 0:
+        yield Text(f"More advice ({hidden_count} not shown): see the dashboard, or /advice.", "dim")
 
 
 def game_configs_table(status: NodeStatus) -> TerminalTable:
-    """A table with a row per configuration."""
+    """Return a table with a row per configuration."""
     table = TerminalTable("game", "champion", "vs bundled", "Elo", "won against", "games", "per h", "newest", "reuse")
     for game in status.games:
         champion = game.champion
@@ -151,13 +152,13 @@ def game_configs_table(status: NodeStatus) -> TerminalTable:
 
 
 def _format_champion(champion: ChampionStatus) -> str:
-    """Its name as everywhere else, and how it became champion unless by a gauntlet."""
-    how = "" if champion.kind == "gate" else f", {champion.kind}"
-    return f"v{champion.version} ({short_digest(champion.sha256)}{how})"
+    """Name a champion by its version and digest, and say how it was promoted unless that was by a gauntlet."""
+    origin = "" if champion.kind == "gate" else f", {champion.kind}"
+    return f"v{champion.version} ({short_digest(champion.sha256)}{origin})"
 
 
 def _format_win_rates(champion: ChampionStatus) -> list[str]:
-    """Share of games won, with its bounds at 95 %, by opponent."""
+    """Format the share of games won against each opponent, with its 95 % bounds."""
     matchups: list[OpponentResult | AblationResult] = [*champion.win_rates, *champion.ablations]
     return [f"{OpponentRole(matchup.opponent).label} {_format_share(matchup)}" for matchup in matchups]
 
@@ -167,20 +168,24 @@ def _format_share(result: OpponentResult | AblationResult | BundledNetResult) ->
 
 
 def format_next_milestones(status: NodeStatus) -> list[str]:
-    """What comes next, a line per configuration."""
-    return [f"{game.game}: " + "; ".join(it.text for it in game.milestones) for game in status.games if game.milestones]
+    """Format the next expected milestones, with one line per game."""
+    return [
+        f"{game.game}: " + "; ".join(milestone.text for milestone in game.milestones)
+        for game in status.games
+        if game.milestones
+    ]
 
 
 def format_wait_reasons(status: NodeStatus) -> list[str]:
-    """What waits, and why."""
+    """Format a line for each piece of work that is waiting, with the reason."""
     counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
     for wait in status.waits:
         # The leader counts only saved games, while the rest of the display includes those of running jobs.
         reason = counts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
         lines.append(f"{wait.game}: {wait.what}: {reason}")
-    more = len(lines) - WAITS_SHOWN_MAX
-    return lines[:WAITS_SHOWN_MAX] + ([f"and {more} more"] if more > 0 else [])
+    hidden_count = len(lines) - WAITS_SHOWN_MAX
+    return lines[:WAITS_SHOWN_MAX] + ([f"and {hidden_count} more"] if hidden_count > 0 else [])
 
 
 def render_section(title: str, lines: list[str]) -> RenderableType:
@@ -197,9 +202,9 @@ def _render_jobs_table(status: NodeStatus) -> TerminalTable:
     table = TerminalTable("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
     for job in status.jobs[:JOBS_SHOWN_MAX]:
         table.add_row(*_format_job_cells(job))
-    more = status.jobs_total - min(len(status.jobs), JOBS_SHOWN_MAX)
-    if more > 0:
-        table.add_row(f"and {more} more")
+    hidden_count = status.jobs_total - min(len(status.jobs), JOBS_SHOWN_MAX)
+    if hidden_count > 0:
+        table.add_row(f"and {hidden_count} more")
     return table
 
 

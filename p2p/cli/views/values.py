@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from managers.state.printable_line import one_line
 
-LINE_CHARS_MAX = 1000  # of a line
+LINE_CHARS_MAX = 1000  # longer lines are truncated
 
 
 def format_value(value: object) -> str:
@@ -15,7 +15,7 @@ def format_value(value: object) -> str:
 
 
 def format_time(seconds: float) -> str:
-    """Unix seconds as date and time in this machine's time zone."""
+    """Format Unix seconds as a date and time in this machine's time zone."""
     return to_local_datetime(seconds).strftime("%Y-%m-%d %H:%M:%S")
 
 

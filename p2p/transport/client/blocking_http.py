@@ -26,13 +26,13 @@ def send_and_open_response(
     body: RequestBody = None,
     headers: Mapping[str, str] | None = None,
 ) -> Iterator[HTTPResponse]:
-    """Send a request; the response can be read within the block, which closes the connection."""
-    sent = {"Accept": "application/json", "User-Agent": "ringrift-client", **(headers or {})}
+    """Send a request. The response can be read within the block, which closes the connection."""
+    all_headers = {"Accept": "application/json", "User-Agent": "ringrift-client", **(headers or {})}
     content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     if content is not None:
-        sent["Content-Type"] = "application/octet-stream" if isinstance(body, bytes) else "application/json"
+        all_headers["Content-Type"] = "application/octet-stream" if isinstance(body, bytes) else "application/json"
     with closing(connection):
-        connection.request(method, target, content, sent)
+        connection.request(method, target, content, all_headers)
         with connection.getresponse() as response:
             yield response
 
@@ -40,7 +40,10 @@ def send_and_open_response(
 def read_response_body(
     response: HTTPResponse, node: str, timeout_s: float, monotonic: Callable[[], float] = time.monotonic
 ) -> bytes:
-    """Read a body; TimeoutError if it takes too long, RingriftError with the name of the `node` if it is too large."""
+    """Read the body of a response. `node` names the sender in messages.
+
+    Raises TimeoutError if that takes too long, and RingriftError if the body is too large.
+    """
     content = bytearray()
     deadline = monotonic() + timeout_s
     while part := response.read1(PART_BYTES):

@@ -19,7 +19,8 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 # The whole message for an unknown path. Callers of all versions recognize another version by it, so it never changes.
 NO_PATH = "there is no such path"
-NOT_YET_VALID, HAS_EXPIRED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
+NOT_YET_VALID = 9  # X509_V_ERR_CERT_NOT_YET_VALID
+HAS_EXPIRED = 10  # X509_V_ERR_CERT_HAS_EXPIRED
 OTHER_NAME = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 
 Details = tuple[str, ...] | Mapping[str, str | float]
@@ -60,25 +61,26 @@ class ErrorBody(NamedTuple):
 
     code: str
     message: str
-    details: Mapping[str, object]  # empty if they are a list
+    details: Mapping[str, object]  # empty if the node has sent a list of details
     text: str  # the message, and those details that it does not contain
 
 
 def parse_error_body(content: bytes) -> ErrorBody | None:
-    """Parse the body of an error response; None if it has another format, so that probably no node has written it."""
+    """Parse the body of an error response. Returns None for another format, which suggests that no node sent it."""
     try:
         error = json.loads(content)["error"]
-        message, details = str(error["message"]), error.get("details") or {}
-        named = details if isinstance(details, dict) else {}
-        more = [f"{name}: {value}" for name, value in named.items() if str(value) not in message]
-        more += [str(it) for it in details if not named and str(it) not in message]
+        message = str(error["message"])
+        details = error.get("details") or {}
+        named_details = details if isinstance(details, dict) else {}
+        extra_texts = [f"{name}: {value}" for name, value in named_details.items() if str(value) not in message]
+        extra_texts += [str(detail) for detail in details if not named_details and str(detail) not in message]
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
-    return ErrorBody(str(error.get("code", "")), message, named, "; ".join((message, *more)))
+    return ErrorBody(str(error.get("code", "")), message, named_details, "; ".join((message, *extra_texts)))
 
 
 def describe_connect_error(error: BaseException) -> str:
-    """A short reason why a connection failed; messages of the libraries would name their internal calls."""
+    """Give a short reason why a connection failed. The libraries' own messages would name their internal calls."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code == HAS_EXPIRED:
             return "its certificate has expired, or that of its CA; renew it"

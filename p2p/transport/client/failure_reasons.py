@@ -12,7 +12,7 @@ from p2p.transport.tls.https_required import CODE as TLS_THERE
 
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
 NO_TRUST = "no_trust"  # the certificate of the other node is not trusted
-EXPIRED = "certificate_expired"  # that of the other node, or of one of its issuers
+EXPIRED = "certificate_expired"  # the other node's certificate has expired, or that of an issuer
 TLS_ERROR_CODES = frozenset({TLS_THERE, NO_TLS, NO_TRUST, EXPIRED})  # error codes; these last until a person acts
 ADVICE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
 
@@ -25,7 +25,7 @@ class ProofFailure(NamedTuple):
 
 
 def describe_request_error(error: Exception, timeout_s: float) -> str:
-    """What an address did instead of responding, to follow its name: `has not responded within 5 s`."""
+    """Describe a failed request in a phrase that follows the address, such as `has not responded within 5 s`."""
     if isinstance(error, BodyTooLargeError):
         return f"responded with {error}"
     if isinstance(error, TimeoutError):
@@ -34,7 +34,7 @@ def describe_request_error(error: Exception, timeout_s: float) -> str:
 
 
 def describe_client_error(error: Exception) -> str:
-    """The reason, from an error of aiohttp or the operating system."""
+    """Describe an error of aiohttp or the operating system in one line."""
     if not isinstance(error, aiohttp.ClientConnectorError):
         return one_line(str(error) or type(error).__name__)
     reason = describe_connect_error(error.os_error)
@@ -42,7 +42,7 @@ def describe_client_error(error: Exception) -> str:
 
 
 def classify_tls_error(error: Exception) -> str:
-    """NO_TLS, NO_TRUST or EXPIRED if that is the reason, else ""."""
+    """Return NO_TLS, NO_TRUST or EXPIRED for a TLS error, and "" for any other error."""
     if isinstance(error, aiohttp.ClientConnectorSSLError):
         return NO_TLS
     if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, ssl.SSLCertVerificationError):

@@ -29,12 +29,13 @@ from p2p.transport.tls.contexts import RelayedCertVerifier
 from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from ringrift_core.errors import InvariantError
 
-CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
-KEEPALIVE_S = 17.0  # for idle connections: longer than an idle node's heartbeat gap, shorter than a node's own limit
+CONNECTIONS_MAX = 1024  # size of a pool; a leader has long calls open to hundreds of guests
+# Idle connections stay open this long: longer than an idle node's heartbeat gap, shorter than a node's own limit.
+KEEPALIVE_S = 17.0
 PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
-LINE_BYTES_MAX = 8190  # of a response's headers
-CLOSE_S = 1.0  # for the close frame of a WebSocket's other end
+LINE_BYTES_MAX = 8190  # longest header line of a response
+CLOSE_S = 1.0  # how long a WebSocket waits for the other end's close frame
 NOT_OPEN = "requests must be sent inside an HttpClient context"
 HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
 
@@ -44,7 +45,7 @@ class BodyTooLargeError(aiohttp.ClientPayloadError):
 
 
 class HttpResponse(NamedTuple):
-    """A complete response, also of an error."""
+    """A complete response, with any status."""
 
     status: int
     content_type: str
@@ -57,11 +58,11 @@ class RelayDialler(Protocol):
     trust: RelayedCertVerifier | None  # None: this node has no configured certificate
 
     async def dial(self, node: str, lane: Lane) -> socket.socket:
-        """A TCP connection to a node; OSError if there is none."""
+        """Open a relayed TCP connection to a node. Raises OSError if that fails."""
 
 
 class _RelayingConnector(aiohttp.TCPConnector):
-    """Connects to addresses, and through a dialler to nodes."""
+    """Connects directly to ordinary addresses, and through a relay to addresses of the form NODE:0."""
 
     def __init__(self, dialler: RelayDialler | None, lane: Lane, **settings: Any) -> None:  # noqa: ANN401 - passed on
         super().__init__(**settings)
@@ -71,14 +72,15 @@ class _RelayingConnector(aiohttp.TCPConnector):
     def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         """Reuse the latest connection first. aiohttp uses them in turn, so spare ones would never expire."""
         super()._release(key, protocol, should_close=should_close)
-        if (idle := self._conns.get(key)) and idle[-1][0] is protocol:
-            idle.rotate()
+        idle_connections = self._conns.get(key)
+        if idle_connections and idle_connections[-1][0] is protocol:
+            idle_connections.rotate()
 
     async def _create_connection(
         self,
         req: aiohttp.ClientRequest,
         traces: list[Any],
-        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - the library's
+        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp defines this signature
     ) -> ResponseHandler:
         if isinstance(req.ssl, KeyPin):
             req = copy.copy(req)  # the original is the key of the connection in the pool
@@ -86,7 +88,8 @@ class _RelayingConnector(aiohttp.TCPConnector):
             try:
                 return await self._open_connection(req, traces, timeout)
             except PinMismatchError:  # earlier versions have only a configured certificate, which is verified as usual
-                req._ssl, req.server_hostname = True, None  # noqa: SLF001 - aiohttp has no setter
+                req._ssl = True  # noqa: SLF001 - aiohttp has no setter
+                req.server_hostname = None
         return await self._open_connection(req, traces, timeout)
 
     async def _open_connection(
@@ -106,12 +109,16 @@ class _RelayingConnector(aiohttp.TCPConnector):
         if not req.is_ssl():
             _, protocol = await self._loop.create_connection(self._factory, sock=connection)
             return protocol
+
+        # A pinned node proves its identity with its key.
         if isinstance(req.ssl, KeyPin):
             transport, protocol = await self._loop.create_connection(
                 self._factory, sock=connection, ssl=unverified_tls_context(), server_hostname=SERVER_NAME
             )
             req.ssl.check(transport)
             return protocol
+
+        # Any other node needs a trusted certificate.
         if trust is None:
             connection.close()
             raise OSError(0, f"its certificate is not valid for {node}")
@@ -135,7 +142,10 @@ class HttpClient:
         dialler: RelayDialler | None = None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
-        """With `tls`, nodes are called over https; `per_node_max` connections to each, 0: any number."""
+        """Configure the pool. With `tls`, nodes are called over https.
+
+        `per_node_max` limits the connections to each node; 0 means no limit.
+        """
         self.tls = tls
         self._per_node_max = per_node_max
         self._dialler = dialler
@@ -180,10 +190,10 @@ class HttpClient:
         signing: aiohttp.ClientMiddlewareType | None = None,
         pin: KeyPin | None = None,
     ) -> aiohttp.ClientResponse:
-        """Send a request to HOST:PORT; the caller reads the body and releases the response.
+        """Send a request to HOST:PORT. The caller reads the body and releases the response.
 
-        `target` is the path with the query, and is sent unchanged. `signing` runs each time that aiohttp sends it.
-        With `pin`, the server may prove its identity with that node key in place of a trusted certificate.
+        `target` is the path with the query, and is sent unchanged. `signing` runs each time that aiohttp sends it. With
+        `pin`, the server may prove its identity with that node key in place of a trusted certificate.
         """
         if self._session is None:
             raise InvariantError(NOT_OPEN)
@@ -224,7 +234,7 @@ class HttpClient:
         headers: Mapping[str, str] | None = None,
         pin: KeyPin | None = None,
     ) -> HttpResponse:
-        """Send a request and read the response; BodyTooLargeError for a body of more than `bytes_max` bytes."""
+        """Send a request and read the response. Raises BodyTooLargeError for a body of more than `bytes_max` bytes."""
         async with await self.send_streaming(
             method, address, target, body, limits=limits, headers=headers, pin=pin
         ) as response:
@@ -236,18 +246,18 @@ class HttpClient:
 
 
 def _add_relay_host_header(address: str, headers: Mapping[str, str]) -> Mapping[str, str]:
-    """The headers for an address; every node accepts this `Host`, but not that of a relayed address."""
+    """For a relayed address, add `Host: localhost`. Every node accepts that host, but none accepts NODE:0."""
     return {**headers, "Host": "localhost"} if address.endswith(f":{RELAYED_PORT}") else headers
 
 
 async def iter_body_chunks(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
-    """The parts of a body as they arrive; BodyTooLargeError if they exceed `bytes_max` bytes."""
-    left = bytes_max
-    too_large = BodyTooLargeError(f"more than {bytes_max} bytes")
+    """Yield the parts of a body as they arrive. Raises BodyTooLargeError if they exceed `bytes_max` bytes."""
+    remaining_bytes = bytes_max
+    size_error = BodyTooLargeError(f"more than {bytes_max} bytes")
     if (response.content_length or 0) > bytes_max:
-        raise too_large
+        raise size_error
     async for part in response.content.iter_chunked(PART_BYTES):
-        left -= len(part)
-        if left < 0:
-            raise too_large
+        remaining_bytes -= len(part)
+        if remaining_bytes < 0:
+            raise size_error
         yield part

@@ -33,6 +33,7 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Self, TypeVar
 
 import aiohttp
@@ -49,15 +50,17 @@ from p2p.transport.tls.key_pins import FindPin, no_pin
 from ringrift_core.errors import RingriftError
 
 CONNECTIONS_PER_NODE_MAX = 6
-CONNECT_S = 4.0  # to one address
-RELAYED_S = 60.0
-UNPROVEN_S = 3.0
+CONNECT_S = 4.0  # time limit for connecting to one address
+RELAYED_S = 60.0  # how long a working relay is preferred to the node's own addresses
+UNPROVEN_S = 3.0  # failures at unproven addresses count for the circuit breaker once in this time
 ERROR_BYTES_MAX = 64 << 10
-FRAMING_BYTES_MAX = 1 << 20  # that a content encoding may add to a response
-OFFSET_MIN_S = 0.01  # smallest change to retry with; this small, as a node refuses calls dated before its start
-OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
-NODES_MAX = 1024  # whose offsets and addresses are remembered
-WRONG_NODE_CODES = frozenset({"other_audience", "other_host", "other_cluster"})  # from another node at this address
+FRAMING_BYTES_MAX = 1 << 20  # how much a content encoding may add to a response
+# The smallest clock correction that is worth a retry. It is small because a node refuses calls dated before its start.
+OFFSET_MIN_S = 0.01
+OFFSET_MAX_S = 900.0  # largest clock correction, so that a lying node gets no signature that is valid much later
+NODES_MAX = 1024  # clock offsets and addresses are remembered for this many nodes
+# These error codes mean that another node has the address now.
+WRONG_NODE_CODES = frozenset({"other_audience", "other_host", "other_cluster"})
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD"})
 
 UNPROVEN = "the node did not prove its identity"
@@ -67,12 +70,12 @@ VerifyAddress = Callable[[str, str], Awaitable[bool]]  # AddressVerifier.verify_
 
 
 async def trust_any_address(_node: str, _address: str) -> bool:
-    """Every address may be called."""
+    """Accept every address without a proof."""
     return True
 
 
 class CallError(RingriftError):
-    """A call to another node failed; `codes` are those of all refusals that it met, also of other nodes there."""
+    """A call to another node has failed. `codes` has the error codes from all addresses that were tried."""
 
     def __init__(self, node: str, message: str, codes: frozenset[str] = frozenset()) -> None:
         super().__init__(f"{node}: {message}")
@@ -114,7 +117,7 @@ class CallerIdentity:
     node: str
     cluster_id: Callable[[], str]  # "" while there is none yet
     key: NodeKey
-    epoch: Callable[[], int]  # the latest that this node knows
+    epoch: Callable[[], int]  # returns the latest epoch that this node knows
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes] = lambda: secrets.token_bytes(NONCE_BYTES)
 
@@ -128,7 +131,7 @@ class NodeRequest:
     target: str  # path with query
     body: bytes = b""
     headers: Mapping[str, str] = field(default_factory=dict)
-    timeout_s: float = 10.0  # for the whole call, up to the last byte of the response
+    timeout_s: float = 10.0  # time limit for the whole call, up to the last byte of the response
     silence_s: float | None = None  # longest pause between two parts of the response
 
 
@@ -156,11 +159,13 @@ class SignedClient:
         find_proof_failure: Callable[[str], ProofFailure | None] = lambda _address: None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
-        """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
+        """Configure a client for one `lane`. With `tls`, nodes are called over https.
 
-        `dialler` reaches nodes that cannot be dialled; None: they cannot be called. An instance serves one `lane`.
+        `addresses_of` returns a node's addresses as HOST:PORT, the best first.
+        `dialler` reaches nodes through relays. Without it, only nodes with a reachable address can be called.
         `verify_address` returns whether a node has proven that it is at an address.
-        `find_proof_failure` explains a failed proof there. `find_pin` takes the name of a node.
+        `find_proof_failure` explains why the proof at an address has failed.
+        `find_pin` returns the key with which a node may prove its identity over TLS.
         """
         self._caller = caller
         self._get_addresses = addresses_of
@@ -171,11 +176,14 @@ class SignedClient:
         self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
         self._find_pin = find_pin
         self._find_proof_failure = find_proof_failure
+
+        # All of these are keyed by node.
         self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
-        self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # of the latest failed call
-        self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `pop_failed_nodes` was called
-        self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when such a failure counted last
-        self._good_address: OrderedDict[str, tuple[str, float]] = OrderedDict()  # that responded last, and until when
+        self._error_codes: OrderedDict[str, frozenset[str]] = OrderedDict()  # codes of the latest failed call
+        self._failed: OrderedDict[str, None] = OrderedDict()  # an ordered set, which `pop_failed_nodes` empties
+        self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when a missing proof last counted as a failure
+        # The address that responded last, and until when it is tried first.
+        self._good_address: OrderedDict[str, tuple[str, float]] = OrderedDict()
 
     async def __aenter__(self) -> Self:
         await self._http.__aenter__()
@@ -189,10 +197,10 @@ class SignedClient:
         self._breaker.forget(node)
 
     def pop_failed_nodes(self) -> frozenset[str]:
-        """The nodes to which a call has timed out or lost its connection since this was last called."""
-        failed = self._failed
+        """Return the nodes to which a call has timed out or lost its connection since this was last called."""
+        failed_nodes = self._failed
         self._failed = OrderedDict()
-        return frozenset(failed)
+        return frozenset(failed_nodes)
 
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
@@ -217,15 +225,19 @@ class SignedClient:
         wait_s: int = 0,
         encoding: DownloadEncoding | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Download the bytes first..stop-1 of a file, in parts as they arrive; CallError also while they are read.
+        """Download the bytes first..stop-1 of a file, in parts as they arrive. Reading them may raise CallError too.
 
         With `wait_s` the node also sends a file that it is still fetching, and waits that long for each chunk. Fewer
         bytes arrive if the file is shorter or the node stops early: the caller has to count them.
         """
-        headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
-        headers |= {} if encoding is None else {"Accept-Encoding": encoding.name}
+        headers = {"Range": f"bytes={first}-{stop - 1}"}
+        if wait_s:
+            headers["Prefer"] = f"wait={wait_s}"
+        if encoding is not None:
+            headers["Accept-Encoding"] = encoding.name
+
         async with self.open_response(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as response:
-            if response.status != 206:
+            if response.status != HTTPStatus.PARTIAL_CONTENT:
                 text = "its response is missing the requested range"
                 raise CallRefusedError(node, response.status, "no_range", text, {})
             if encoding is not None and response.headers.get("Content-Encoding") == encoding.name:
@@ -236,19 +248,20 @@ class SignedClient:
     async def open_websocket(
         self, node: str, target: str, *, timeout_s: float, bytes_max: int
     ) -> aiohttp.ClientWebSocketResponse:
-        """Open a WebSocket to a node, whose messages have at most `bytes_max` bytes; CallError if that fails.
+        """Open a WebSocket to a node, for messages of at most `bytes_max` bytes. Raises CallError if that fails.
 
-        The circuit breaker has no say: callers have their own pauses.
+        The circuit breaker is not used, because callers pause between their attempts.
         """
         call = NodeRequest(node, "GET", target)
-        reasons = ["its address is not known"]
+        reasons: list[str] = []
         try:
             async with asyncio.timeout(timeout_s):
                 for address in self._list_addresses(node):
                     if not await self._can_call_address(node, address):
                         reasons.append(f"{address}: {UNPROVEN}")
                         continue
-                    headers, pin = {ENVELOPE_HEADER: self._sign_request(call)}, self._find_pin(node)
+                    headers = {ENVELOPE_HEADER: self._sign_request(call)}
+                    pin = self._find_pin(node)
                     try:
                         return await self._http.open_websocket(
                             address, target, headers=headers, bytes_max=bytes_max, pin=pin
@@ -257,20 +270,24 @@ class SignedClient:
                         await self._send_with_clock_retry(call)  # to learn the reason, and the node's clock
                         reasons.append(f"{address}: it did not open a WebSocket")
                     except (aiohttp.ClientError, OSError) as error:
-                        reasons += _describe_connect_failure(address, error, reasons[1:])
+                        reasons += _describe_connect_failure(address, error, reasons)
         except TimeoutError:
             raise CallTimeoutError(node, f"no connection in {timeout_s:g} s") from None
-        raise UnreachableError(node, "; ".join(reasons[1:] or reasons))
+        raise UnreachableError(node, "; ".join(reasons) or "its address is not known")
 
     @asynccontextmanager
     async def open_response(self, call: NodeRequest) -> AsyncIterator[aiohttp.ClientResponse]:
-        """A response whose body the caller reads within the block and the call's timeout; CallError also inside it."""
+        """Send a call and yield its response, whose body must be read within the block and the call's timeout.
+
+        Raises CallError, also from within the block. The outcome is recorded in the circuit breaker.
+        """
         node = call.node
         limit = asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
             reason = self._breaker.reason(node).removeprefix(f"{node}: ")
             text = f"it failed to respond several times and is temporarily skipped ({reason})"
             raise UnreachableError(node, text, self._error_codes.get(node, frozenset()))
+
         try:
             async with limit, _releasing_connection(await self._send_with_clock_retry(call)) as response:
                 yield response
@@ -284,7 +301,7 @@ class SignedClient:
                 self._record_failure(node, str(error))
             _put_lru(self._error_codes, node, error.codes)
             raise
-        except CallError:
+        except CallError:  # the node has responded, so it is reachable
             self._breaker.record_success(node)
             raise
         self._breaker.record_success(node)
@@ -303,7 +320,7 @@ class SignedClient:
         return True
 
     async def _send_with_clock_retry(self, call: NodeRequest) -> aiohttp.ClientResponse:
-        """Send a call; if it is refused because of its date, send it once more, dated by the other node's clock."""
+        """Send a call. If it is refused because of its date, send it once more, dated by the other node's clock."""
         try:
             return await self._try_addresses(call)
         except CallRefusedError as refused:
@@ -311,35 +328,40 @@ class SignedClient:
                 raise
         return await self._try_addresses(call)
 
-    def _update_clock_offset(self, node: str, refused: CallRefusedError) -> bool:
-        """Whether a refusal gives a new clock offset to retry with; CallRefusedError if the clocks differ too much."""
-        theirs = refused.details.get("server_time")
-        if refused.code != "clock_off" or isinstance(theirs, bool) or not isinstance(theirs, int | float):
+    def _update_clock_offset(self, node: str, refusal: CallRefusedError) -> bool:
+        """Learn a node's clock from a refusal, and return whether the call is worth repeating with the new offset.
+
+        Raises CallRefusedError if the clocks differ too much.
+        """
+        server_time = refusal.details.get("server_time")
+        if refusal.code != "clock_off" or isinstance(server_time, bool) or not isinstance(server_time, int | float):
             return False
-        offset_s = theirs - self._caller.wall()
+
+        offset_s = server_time - self._caller.wall()
         if not abs(offset_s) <= OFFSET_MAX_S:
             text = f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server"
-            raise CallRefusedError(node, refused.status, refused.code, text, refused.details) from None
+            raise CallRefusedError(node, refusal.status, refusal.code, text, refusal.details) from None
         if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_MIN_S:
             return False  # the call was dated with this offset already
         _put_lru(self._offsets, node, offset_s)
         return True
 
     async def _try_addresses(self, call: NodeRequest) -> aiohttp.ClientResponse:
-        """The response from the first address that gives one; UnreachableError if none does."""
+        """Try the node's addresses in turn, and return the first response. Raises UnreachableError if none responds."""
         node = call.node
         reasons = list[str]()
         codes = set[str]()
         addresses = self._list_addresses(node)
-        failure = UnreachableError
+        error_class = UnreachableError
         if not addresses:
             raise UnreachableError(node, "its address is not known")
+
         for address in addresses:
             if not await self._can_call_address(node, address):
                 code, reason = self._find_proof_failure(address) or ("", f"{address}: {UNPROVEN}")
                 reasons.append(reason)
                 codes.add(code)
-                failure = UnverifiedAddressError
+                error_class = UnverifiedAddressError
                 continue
             try:
                 response = await self._send_to_address(call, address)
@@ -358,26 +380,30 @@ class SignedClient:
             else:
                 self._record_good_address(node, address)
                 return response
-        raise failure(node, "; ".join(reasons), frozenset(codes - {""}))
+        raise error_class(node, "; ".join(reasons), frozenset(codes - {""}))
 
     def _list_addresses(self, node: str) -> list[str]:
-        """The addresses at which a node is called, in this order."""
-        relayed = [f"{node}:{RELAYED_PORT}"] if self._is_relaying else []
-        good, until_s = self._good_address.get(node, ("", 0.0))
-        is_good = asyncio.get_running_loop().time() < until_s
-        return sorted([*self._get_addresses(node), *relayed], key=lambda it: not (is_good and it == good))
+        """List a node's addresses in the order in which they are tried."""
+        addresses = list(self._get_addresses(node))
+        if self._is_relaying:
+            addresses.append(f"{node}:{RELAYED_PORT}")
+        good_address, until_s = self._good_address.get(node, ("", 0.0))
+        if asyncio.get_running_loop().time() < until_s:
+            addresses.sort(key=lambda address: address != good_address)
+        return addresses
 
     async def _can_call_address(self, node: str, address: str) -> bool:
         return _is_relayed(address) or await self._verify_address(node, address)
 
     def _record_good_address(self, node: str, address: str) -> None:
         now = asyncio.get_running_loop().time()
-        good, until_s = self._good_address.get(node, ("", 0.0))
-        if address != good or now >= until_s:
-            _put_lru(self._good_address, node, (address, now + RELAYED_S if _is_relayed(address) else math.inf))
+        good_address, until_s = self._good_address.get(node, ("", 0.0))
+        if address != good_address or now >= until_s:
+            expires_at = now + RELAYED_S if _is_relayed(address) else math.inf
+            _put_lru(self._good_address, node, (address, expires_at))
 
     async def _send_to_address(self, call: NodeRequest, address: str) -> aiohttp.ClientResponse:
-        """The response from one address; CallRefusedError for an error status, with what the body says."""
+        """Send a call to one address. Raises CallRefusedError, with the node's message, for an error status."""
         response = await self._http.send_streaming(
             call.method,
             address,
@@ -388,7 +414,7 @@ class SignedClient:
             signing=self._signing_middleware(call),
             pin=self._find_pin(call.node),
         )
-        if response.status == 101 or 200 <= response.status < 300:
+        if response.status == HTTPStatus.SWITCHING_PROTOCOLS or 200 <= response.status < 300:
             return response
         try:
             content = await _read_body(call.node, response, ERROR_BYTES_MAX)
@@ -430,18 +456,18 @@ def _is_relayed(address: str) -> bool:
     return address.endswith(f":{RELAYED_PORT}")
 
 
-def _describe_connect_failure(address: str, error: Exception, others: Sequence[str]) -> list[str]:
-    """Why the connection failed; failed relays are mentioned only for a node without an address."""
+def _describe_connect_failure(address: str, error: Exception, other_reasons: Sequence[str]) -> list[str]:
+    """Describe a failed connection. A failed relay is mentioned only if there is no other reason to report."""
     if _is_relayed(address):
-        return [] if others else [f"through other nodes: {describe_client_error(error)}"]
+        return [] if other_reasons else [f"through other nodes: {describe_client_error(error)}"]
     return [f"{address}: {describe_client_error(error)}"]
 
 
-def _put_lru(known: OrderedDict[str, T], node: str, value: T) -> None:
-    known[node] = value
-    known.move_to_end(node)
-    while len(known) > NODES_MAX:
-        known.popitem(last=False)
+def _put_lru(cache: OrderedDict[str, T], node: str, value: T) -> None:
+    cache[node] = value
+    cache.move_to_end(node)
+    while len(cache) > NODES_MAX:
+        cache.popitem(last=False)
 
 
 async def _read_body(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
@@ -452,7 +478,7 @@ async def _read_body(node: str, response: aiohttp.ClientResponse, bytes_max: int
 
 
 async def _iter_body(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
-    """The parts of a body; ResponseTooLargeError if they exceed `bytes_max` bytes."""
+    """Yield the parts of a body. Raises ResponseTooLargeError if they exceed `bytes_max` bytes."""
     try:
         async for part in iter_body_chunks(response, bytes_max):
             yield part
