@@ -81,7 +81,7 @@ def watch_status(
             show_all(typer.echo)
         if plain or not make_console().is_terminal:
             show_all(lambda content: make_console().print(view(content), ""))
-        with Live(Text("asks"), console=make_console(), auto_refresh=False) as live:
+        with Live(Text("connecting"), console=make_console(), auto_refresh=False) as live:
             show_all(lambda content: live.update(view(content), refresh=True))
     except KeyboardInterrupt:
         return

@@ -128,7 +128,8 @@ def choose_rollback_game(
         raise InvalidArgumentError(
             f"{', '.join(names)} have champions; choose which one to roll back, for example --game {names[0]}"
         )
-    text = f"only {', '.join(champions)} have one" if champions else "no game has one"
+    verb = "has" if len(champions) == 1 else "have"
+    text = f"only {', '.join(champions)} {verb} one" if champions else "no game has one"
     raise PreconditionError(f"no champion to roll back: {text}")
 
 

@@ -200,7 +200,7 @@ def test_a_rollback_to_neither_a_version_nor_a_digest_is_refused():
         (("hex8_3p", "square8_2p"), (), "hex8_3p, square8_2p have champions; choose which one to roll back"),
         (("hex8_2p", "square8_2p"), ("--board-type", "square8"), "square8_2p"),
         (("hex8_3p", "hex8_4p"), ("--board-type", "hex8"), "hex8_3p, hex8_4p have champions; choose which one"),
-        (("hex8_2p",), ("--num-players", "3"), "no champion to roll back: only hex8_2p have one"),
+        (("hex8_2p",), ("--num-players", "3"), "no champion to roll back: only hex8_2p has one"),
         ((), (), "no champion to roll back: no game has one"),
         (("hex8_2p",), ("--game", "hex8_3p"), "hex8_3p"),
     ],
