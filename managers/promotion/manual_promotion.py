@@ -153,12 +153,12 @@ class ManualPromotion:
         if logged_ticket is None:
             ticket = self._current_ticket(number)
             return None if ticket is None else self.log.with_original_model_path(ticket, number)
-        ticket = (
-            logged_ticket if logged_ticket.progress is TicketStatus.DONE else self._current_ticket(logged_ticket.number)
-        )
-        return (
-            None if ticket is None else ticket.model_copy(update={"number": number, "request": logged_ticket.request})
-        )
+
+        is_done = logged_ticket.progress is TicketStatus.DONE
+        ticket = logged_ticket if is_done else self._current_ticket(logged_ticket.number)
+        if ticket is None:
+            return None
+        return ticket.model_copy(update={"number": number, "request": logged_ticket.request})
 
     def accepted_tickets(self, most: int) -> dict[int, PromotionTicket]:
         """Return this leader's latest request for each of up to `most` nets, by ticket number, newest first.
@@ -174,7 +174,10 @@ class ManualPromotion:
         return tickets
 
     def _with_public_number(self, ticket: PromotionTicket, position: int) -> PromotionTicket:
-        """Number a ticket by its position, as programs of 0.1 expect, unless an election or a restart could reuse that."""
+        """Renumber a ticket by its position, as programs of 0.1 expect, unless that number could be reused.
+
+        An election could reuse it, and so could a restart if the position is not saved.
+        """
         is_stable = self._is_single_node and position <= self.log.saved_position
         return ticket.model_copy(update={"number": position}) if is_stable else ticket
 

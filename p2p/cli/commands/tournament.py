@@ -23,6 +23,12 @@ if TYPE_CHECKING:
 
 RESULTS = Path("results")
 
+DataDirOption = Annotated[
+    Path | None,
+    typer.Option(
+        help="Data folder of a node: its champions and newest nets play, and the games count toward its ratings."
+    ),
+]
 AgentsOption = Annotated[
     str,
     typer.Option(help="Players, separated by commas: names or paths of nets, with :SIMS if they search (see play)."),
@@ -39,12 +45,7 @@ def tournament(
     ] = 20,
     seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
     out: Annotated[Path, typer.Option(help="Folder of the matches.")] = RESULTS,
-    data_dir: Annotated[
-        Path | None,
-        typer.Option(
-            help="Data folder of a node: its champions and newest nets play, and the games count toward its ratings."
-        ),
-    ] = None,
+    data_dir: DataDirOption = None,
     baselines: Annotated[
         bool, typer.Option("--include-baselines/--no-baselines", help="Include the random and heuristic players.")
     ] = True,

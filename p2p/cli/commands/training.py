@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from p2p.cli.cluster_lookup import ClusterLookup
 
 DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
+ParentOption = Annotated[Path | None, typer.Option(help="Net to train from: a file, expert or a net of --data-dir.")]
 SizeOption = Annotated[
     str | None,
     typer.Option(help=f"{', '.join(ARCHS)} or BLOCKSxCHANNELS: size of a new net, or size to grow --parent to first."),
@@ -53,9 +54,7 @@ def train(
     board_type: BoardOption = None,
     num_players: PlayersOption = None,
     out: Annotated[Path, typer.Option(help="Run folder; an existing run in it is resumed.")] = Path("runs/1"),
-    parent: Annotated[
-        Path | None, typer.Option(help="Net to train from: a file, expert or a net of --data-dir.")
-    ] = None,
+    parent: ParentOption = None,
     size: SizeOption = None,
     steps: StepsOption = 0,
     batch: Annotated[int, typer.Option(min=2, help="Rows per step, summed over all processes.")] = 256,
@@ -104,9 +103,8 @@ def train(
         if data_dir is not None and "net_version" not in options:
             options["net_version"] = _choose_net_version(data_dir, out)
         compile_kernels()
-        raise typer.Exit(
-            run_train_command(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json)
-        )
+        options["data"] = folders
+        raise typer.Exit(run_train_command(options, seed=seed, processes=processes, as_json=as_json))
 
 
 def curve(
