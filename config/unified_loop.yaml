@@ -1,5 +1,5 @@
 # The defaults of `ringrift loop`; docs/reference/configuration.md has every setting.
-profile: local  # or demo, production
+profile: local  # or demo, improve, production
 
 execution_backend: auto
 

@@ -30,7 +30,7 @@ GameOption = Annotated[
     str | None, typer.Option("--game", help="Config key, such as hex8_2p.", autocompletion=complete_game_names)
 ]
 GameListOption = Annotated[
-    str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p.")
+    str | None, typer.Option("--game", help="Games to train, separated by commas, such as hex8_2p,square8_2p; or all.")
 ]
 BoardOption = Annotated[str | None, typer.Option("--board-type", help="square8, square19, hex8 or hexagonal.")]
 PlayersOption = Annotated[int | None, typer.Option("--num-players", help="2, 3 or 4.")]
@@ -38,7 +38,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 SEED_MAX = (1 << 63) - 1
 PathsArgument = Annotated[list[Path], typer.Argument(help="Files, or folders to search.", show_default=False)]
 ProfileOption = Annotated[
-    str | None, typer.Option(help="Profile that provides the default settings: local, demo or production.")
+    str | None, typer.Option(help="Profile that provides the default settings: local, demo, improve or production.")
 ]
 SetOption = Annotated[
     list[str] | None,

@@ -24,6 +24,7 @@ RETIRED_BACKENDS = {  # documented names that are no longer a choice, and what t
     "ssh": "use deploy/deploy_cluster_resilience.py to set up SSH machines as nodes, and set this to auto",
 }
 PLAYER_DIGITS = ("2", "3", "4")
+ALL_GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in PLAYER_DIGITS)
 
 
 def _reject_duplicate_games(games: tuple[str, ...]) -> tuple[str, ...]:
@@ -49,8 +50,15 @@ def _lowercase(name: object) -> object:
     return name.lower() if isinstance(name, str) else name
 
 
+def _parse_games(games: object) -> object:
+    """Parse a list of games, in which a sole `all` stands for all twelve."""
+    names = parse_list(games)
+    is_all = isinstance(names, tuple) and tuple(map(_lowercase, names)) == ("all",)
+    return ALL_GAMES if is_all else names
+
+
 GameName = Annotated[str, BeforeValidator(_lowercase), Field(pattern=f"^({'|'.join(BOARD_TYPES)})_[234]p$")]
-GameList = Annotated[tuple[GameName, ...], BeforeValidator(parse_list), AfterValidator(_reject_duplicate_games)]
+GameList = Annotated[tuple[GameName, ...], BeforeValidator(_parse_games), AfterValidator(_reject_duplicate_games)]
 
 
 class GameConfigEntry(SettingsSection):
@@ -63,7 +71,7 @@ class GameConfigEntry(SettingsSection):
 class Settings(SettingsSection):
     """All settings."""
 
-    profile: Literal["local", "demo", "production"] = Field(
+    profile: Literal["local", "demo", "improve", "production"] = Field(
         default="local", description="profile that provides the default settings"
     )
     games: GameList = Field(
@@ -73,8 +81,8 @@ class Settings(SettingsSection):
         description="configurations to train",
         json_schema_extra={
             "allowed": (
-                "a list such as [hex8_2p]; the boards are square8, hex8, square19 and hexagonal, and the player "
-                "counts are 2p, 3p and 4p"
+                "a list such as [hex8_2p], or all; the boards are square8, hex8, square19 and hexagonal, and the "
+                "player counts are 2p, 3p and 4p"
             )
         },
     )

@@ -34,9 +34,12 @@ SlurmOption = Annotated[str, Field(pattern=r"^-[A-Za-z-][^\s]*$", max_length=100
 class SelfplaySettings(SettingsSection):
     """Games of the current net against itself."""
 
-    bootstrap: Literal["heuristic", "none"] = Field(
+    bootstrap: Literal["heuristic", "expert", "none"] = Field(
         default="heuristic",
-        description="player used for selfplay until the first net is trained; none: a net with random weights",
+        description=(
+            "player used for selfplay until the first net is trained; expert: the bundled net, which is trained "
+            "further and replaces any champion that is measurably weaker; none: a net with random weights"
+        ),
     )
     bootstrap_games: int = Field(
         default=8000, ge=0, le=10_000_000, description="games to play per configuration before the first net is trained"
@@ -95,6 +98,14 @@ class TrainingSettings(Hyperparameters, SettingsSection):
 
     trigger_threshold_games: int = Field(
         default=600, ge=1, le=100_000_000, description="new games needed before the next training run"
+    )
+    trigger_threshold_samples: int | None = Field(
+        default=None,
+        ge=1,
+        le=10_000_000_000,
+        description=(
+            "new samples needed before the next training run, unless trigger_threshold_games is set; null: count games"
+        ),
     )
     min_interval_seconds: float = Field(
         default=0, ge=0, le=30 * DAY_S, description="minimum time between the starts of two training runs"
@@ -178,6 +189,11 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     def allows_diloco(self) -> bool:
         """Whether DiLoCo may be used: `diloco` is set, or `machines` is a number and there is no trusted network."""
         return self.diloco or (self.machines != "auto" and self.trusted_network is None)
+
+    @property
+    def sample_threshold(self) -> int | None:
+        """The new samples that a run needs, or None if runs wait for a number of games instead."""
+        return None if "trigger_threshold_games" in self.model_fields_set else self.trigger_threshold_samples
 
     @property
     def concurrency_limit(self) -> int | None:

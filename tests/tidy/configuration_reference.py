@@ -97,7 +97,7 @@ def settings_of(section: str) -> list[SettingInfo]:
 def profiles() -> list[str]:
     """The settings that each profile changes."""
     lines = ["## Profiles", ""]
-    for name in ("local", "demo", "production"):
+    for name in ("local", "demo", "improve", "production"):
         loaded = load_settings(profile=name, environment={})
         said = {path for path, source in loaded.provenance.items() if source != DEFAULT and path != "profile"}
         values = [

@@ -70,7 +70,7 @@ def test_a_profile_asked_for_goes_before_that_of_the_file(said):
     assert said("profile: demo", overrides={"profile": "production"}).settings.profile == "production"
 
 
-@pytest.mark.parametrize("name", ["local", "demo", "production"])
+@pytest.mark.parametrize("name", ["local", "demo", "improve", "production"])
 def test_every_profile_loads_and_names_no_profile(name):
     loaded = load_settings(profile=name, environment={})
     assert loaded.settings.profile == name
@@ -148,8 +148,8 @@ def test_numbers_and_folders_as_people_write_them(said):
         ("slurm: {options: [a b]}", "loop.yaml:1: slurm.options is ['a b']; use a list such as "
          "['--partition=gpu', '--gres=gpu:1', '--time=60']"),
         ("execution_backend: moon", "loop.yaml:1: execution_backend is 'moon'; use auto, local or slurm"),
-        ("profile: prod", "loop.yaml:1: unknown profile 'prod'; use local, demo or production"),
-        ("profile: [demo]", "loop.yaml:1: unknown profile ('demo',); use local, demo or production"),
+        ("profile: prod", "loop.yaml:1: unknown profile 'prod'; use local, demo, improve or production"),
+        ("profile: [demo]", "loop.yaml:1: unknown profile ('demo',); use local, demo, improve or production"),
         ("training: 3", "loop.yaml:1: training is a section; put its settings under it, each as NAME: VALUE"),
         ("training:\n  batch_size: many", "loop.yaml:2: training.batch_size is 'many'; use a whole number from 2 to "
          "65536 or auto"),
@@ -332,3 +332,8 @@ def test_looking_for_wins_is_accepted_with_a_warning(said):
     (warning,) = said("selfplay: {find_wins: true}").remarks
     assert warning.startswith("selfplay.find_wins is ignored")
     assert said("selfplay: {find_wins: false}").remarks == ()
+
+
+@pytest.mark.parametrize("text", ["games: all", "games: [ALL]", "profile: improve"])
+def test_all_stands_for_the_twelve_games(said, text):
+    assert len(set(said(text).settings.games)) == 12
