@@ -24,10 +24,10 @@ from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.gpu_runs import has_usable_gpu
 from managers.deciders.learning.promotion_controller import PromotionController
+from managers.deciders.learning.retired_contests import cancel_rival_jobs
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
 from managers.deciders.scheduling.training_groups import decide_helper_jobs, undersized_group_conditions
@@ -239,9 +239,7 @@ class Pipeline:
                 state, now, has_gpu=self.has_usable_gpu, silent=node.silent_nodes
             ),
             "RUN_HELPER": lambda state, now: decide_helper_jobs(node.settings, state, now, node.silent_nodes),
-            "RIVAL_TRAINING": lambda state, now: decide_rival_training(
-                node.settings, self.deciders.training, state, now
-            ),
+            "RIVAL_TRAINING": lambda state, _now: cancel_rival_jobs(state),
             "FEEDBACK_LOOP": self._bind_decider(lambda deciders: deciders.feedback.decide),
             "SHADOW_TOURNAMENT": self._bind_decider(lambda deciders: deciders.shadow.decide),
             "RATINGS": self._decide_ratings,

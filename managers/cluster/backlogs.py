@@ -83,8 +83,7 @@ class UntrainedSamples:
         self._trained_samples = learner.trained_rows
         self._settled_samples = learner.trained_rows  # the samples whose outcome has been reported
         self._totals: deque[tuple[float, int]] = deque()  # pairs of a time and the samples counted by then
-        # Draws that earlier runs did not need, so that a short run between long ones, such as a contest, wastes
-        # nothing.
+        # Draws that earlier runs did not need, so that a short run between long ones wastes nothing.
         self._spare_draws = 0
 
     def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:

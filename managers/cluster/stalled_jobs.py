@@ -120,7 +120,7 @@ class StalledJobReaper:
 
 
 def is_progress_in_games(job: Job, progress: JobProgress | None) -> bool:
-    """Whether progress is counted in games; a training run in which two sizes compete begins and ends with matches."""
+    """Whether progress is counted in games. On a node of 0.4.0, a contest begins and ends with matches."""
     if job.kind not in {"training", "rival"}:
         return True
     share = 0.0 if progress is None or progress.gauge is None else progress.gauge.share or 0.0

@@ -88,8 +88,8 @@ def _describe_job_transition(state: ClusterState, kind: TransitionKind, job: Job
             return "outcome", f"{gauntlet} of {net_name(job.task.candidate)}: {describe_verdict(outcome)}"
         case RatingTask(model=model), RatingOutcome() as rating:
             return "outcome", f"{net_name(model)} {describe_rating(rating)}"
-        case tasks.TrainingTask(size=str(smaller), rival_size=str(larger)), tasks.TrainingOutcome() as outcome:
-            return "outcome", _describe_net_growth(smaller, larger, outcome.arch)
+        case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome if _has_grown(state, task, outcome):
+            return "outcome", f"the net has grown to size {outcome.arch}"
         case _, tasks.TrainingOutcome() as outcome:
             losses = ", ".join(f"{loss} {value:.3f}" for loss, value in sorted(outcome.losses.items()))
             candidate = short_digest(outcome.candidate)
@@ -100,17 +100,15 @@ def _describe_job_transition(state: ClusterState, kind: TransitionKind, job: Job
             if _may_have_run_before(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"
             parent = net_name(task.parent) if task.parent else "random weights"
-            contest = f"; a {task.rival_size} net competes, so this takes longer" if task.rival_size else ""
-            return "outcome", f"training started: {task.steps:,} steps from {parent}{contest}"
+            return "outcome", f"training started: {task.steps:,} steps from {parent}"
         case _:
             reason = f": {describe_job_end_reason(job)}" if describe_job_end_reason(job) else ""
             return "step", f"{job.id} {kind.removeprefix('job_')}{reason}"
 
 
-def _describe_net_growth(smaller: str, larger: str, winner: str) -> str:
-    if winner == larger:
-        return f"the net grows from {smaller} to {larger}, which played better in the same time"
-    return f"the net stays {smaller}: a {larger} net was not clearly stronger in the same time"
+def _has_grown(state: ClusterState, task: tasks.TrainingTask, outcome: tasks.TrainingOutcome) -> bool:
+    parent = None if task.parent is None else state.learner(task.game).nets.get(task.parent)
+    return parent is not None and parent.arch != outcome.arch
 
 
 def describe_rating(rating: RatingResult) -> str:

@@ -8,7 +8,6 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Complete
 from managers.state.field_bounds import BOUNDS
 from managers.state.records import tasks
@@ -18,9 +17,7 @@ from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurv
 from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.evaluation.gate.roles import ABLATIONS
-from ringrift_core.storage import move_atomic
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
-from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # an outcome keeps the ratings of this many of the strongest agents
 Report = Mapping[str, object]
@@ -29,17 +26,14 @@ Record = TypeVar("Record", bound=BaseModel)
 logger = logging.getLogger(__name__)
 
 
-async def build_complete_command(job: Job, done: Report, folder: NodeFolder, schema: int = SCHEMA_NEWEST) -> Complete:
+async def build_complete_command(job: Job, done: Report, schema: int = SCHEMA_NEWEST) -> Complete:
     """Build the command that completes a job, from its last report and the files in its folder.
 
-    Raises InvariantError if the report is malformed, and StorageError if a net is missing.
+    Raises InvariantError if the report is malformed.
     """
     outcome = fit_to_schema(parse_outcome(job, done), schema)
     curve: LossCurve = ()
-    if job.kind == "rival":
-        await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE_FILE, folder.rival(job.game))
-    elif job.kind == "training" and "candidate" in done:
-        # In a contest each net has its own folder.
+    if job.kind == "training" and "candidate" in done:
         curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
     return Complete(job=job.id, fence=job.fence, outcome=outcome, curve=curve)
 
@@ -89,7 +83,7 @@ def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
             fields = {name: done[name] for name in names} | {"candidate": done["sha256"], "losses": done["validation"]}
             return tasks.TrainingOutcome.model_validate(fields)
         case tasks.RivalTrainingTask():
-            return tasks.RivalTrainingOutcome.model_validate({"steps": done["steps"]})
+            raise ValueError("a rival job is never started")
         case tasks.TrainingHelperTask():
             raise ValueError("a helper runs until it is stopped")
         case tasks.GauntletTask():

@@ -12,7 +12,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.ladder_ratings import RatingTask
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
-from ringrift_core.errors import TrainingError
+from ringrift_core.errors import InvariantError, TrainingError
 from ringrift_core.jobs import spec
 from ringrift_core.jobs.ddp.trusted_interface import find_interface
 from ringrift_core.play.recorded_game import KINDS
@@ -45,12 +45,12 @@ def build_job_spec(
         case tasks.TrainingTask():
             local_task = task.model_copy(update={"precision": resolve_precision(task, precision)})
             return _build_training_spec(local_task, folder, job.id, cores)
-        case tasks.TrainingChildTask():
+        case tasks.RivalTrainingTask():
+            raise InvariantError("a rival job is never started")
+        case tasks.TrainingHelperTask():
             local_task = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
-            is_helper = isinstance(task, tasks.TrainingHelperTask)
-            role_fields = {"helps": folder.job(job.id)} if is_helper else {"parent": folder.rival(job.game)}
             training = _build_training_spec(local_task, folder, job.id, cores)
-            return training.model_copy(update={"registry": None, "rounds": None, **role_fields})
+            return training.model_copy(update={"registry": None, "rounds": None, "helps": folder.job(job.id)})
         case tasks.GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
         case tasks.GauntletPartTask():
@@ -152,12 +152,12 @@ def _build_selfplay_spec(task: tasks.SelfplayTask, folder: NodeFolder, seed: int
 
 
 def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str, cores: int) -> spec.TrainingSpec:
+    # Without its `rival_size`, a contest from a leader of 0.4.0 is an ordinary run of the smaller net.
     shared_fields = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
     return spec.TrainingSpec(
         **shared_fields,
         net_version=task.net_version,
         recent_window=task.recent_window,
-        rival=spec.LargerRivalNetSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),
         rounds=folder.rounds(name),

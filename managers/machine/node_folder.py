@@ -238,10 +238,6 @@ class NodeFolder:
         """The small net that has learned from the games of a larger champion."""
         return self.models / f"distilled_{game}.pth"
 
-    def rival(self, game: str) -> Path:
-        """The larger net that has not been better than the current one yet."""
-        return self.root / "data" / "rivals" / f"{game}.pth"
-
     def net(self, sha256: str) -> Path:
         """The file of a net in the registry."""
         return self.models / "versions" / f"{sha256}.pth"

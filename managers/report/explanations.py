@@ -3,7 +3,6 @@
 import math
 
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
-from managers.deciders.learning.growth import find_rival_net_to_train
 from managers.deciders.learning.pacing import GROUP_BATCH_MAX, SIMS_MIN, LearningLoopTuner
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES
@@ -89,15 +88,15 @@ def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, gam
     selfplay_text = f"A {size} net is playing with {sims} simulations per decision"
     if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
         selfplay_text += ", because training could not keep up if games were played faster"
-    multi_node_text = _describe_multi_node_training(state, settings, game)
+    multi_node_text = _describe_multi_node_training(state, settings)
     if settings.training.steps == "auto":
         return f"{selfplay_text}. Training uses each new position about twice.{multi_node_text}"
     steps = f"{run.steps} steps" if run.steps else "as many steps as the games allow"
     return f"{selfplay_text}. Training runs have {steps}, as set in training.steps.{multi_node_text}"
 
 
-def _describe_multi_node_training(state: ClusterState, settings: Settings, game: str) -> str:
-    """Describe shared runs and the larger rival net. The text is empty if only one machine trains."""
+def _describe_multi_node_training(state: ClusterState, settings: Settings) -> str:
+    """Describe shared runs. The text is empty if only one machine trains."""
     if state.schema_version < TrainingChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size
@@ -106,13 +105,8 @@ def _describe_multi_node_training(state: ClusterState, settings: Settings, game:
     if machines_max == 1:
         machines_max = diloco_machines_max(state, settings)
         engine = "diloco"
+    if machines_max == 1:
+        return ""
 
     proviso = " when it would take one machine too long" if settings.training.machines == "auto" else ""
-    sharing_text = (
-        ""
-        if machines_max == 1
-        else f" Up to {machines_max} machines share a run through {ENGINE_NAMES[engine]}{proviso}."
-    )
-    rival = find_rival_net_to_train(state, game, settings)
-    rival_text = "" if rival is None else f" A {rival.size} net on {rival.node} will take over if it becomes stronger."
-    return sharing_text + rival_text
+    return f" Up to {machines_max} machines share a run through {ENGINE_NAMES[engine]}{proviso}."

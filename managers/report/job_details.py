@@ -170,7 +170,7 @@ def _describe_task(job: Job) -> str:
         case tasks.TrainingHelperTask() as task:
             return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"
         case tasks.RivalTrainingTask() as task:
-            return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
+            return f"{task.training.steps} steps for the {task.training.size} net that lost a contest"
         case tasks.TrialTask() as task:
             return f"trial {task.number + 1} of {task.trials} in experiment {task.experiment}"
         case RatingTask() as task:

@@ -118,7 +118,7 @@ class RunReplicator:
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
         try:
             size_bytes = await asyncio.to_thread(estimate_archive_bytes_max, node.folder.run(job.id))
-        except StorageError:  # a contest has no state to copy; `_replicate_run` reports real faults
+        except StorageError:  # `_replicate_run` reports the fault
             return True
         running_s = node.state.now - (job.started_at or node.state.now)
         return running_s >= run_backup_interval_s(node.state, node.name, size_bytes)

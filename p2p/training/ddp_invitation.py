@@ -31,12 +31,9 @@ class DdpInvitation(BasePeerMessage):
 
 
 async def build_invitation(files: FileExchangeContext, run: Job, endpoint: GroupEndpoint) -> DdpInvitation:
-    """Offer the window of a run on this node, which both nets of a contest share.
-
-    Raises StorageError if it has none.
-    """
-    path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW_FILE), None))
-    if path is None:
+    """Offer the window of a run on this node. Raises StorageError if it has none."""
+    path = files.node.folder.run(run.id) / WINDOW_FILE
+    if not await asyncio.to_thread(path.exists):
         raise StorageError(f"{run.id} has no training window")
     return DdpInvitation(endpoint=endpoint, window=await publish_weights_blob(files, path))
 

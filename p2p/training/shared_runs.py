@@ -44,7 +44,7 @@ class MultiNodeRunCoordinator:
                 logger.warning("%s reported an invalid pace and is continuing without helpers", job.id)
                 return
             team = HelperTeam(self._files, job, pace.size, endpoint)
-            self._teams[job.id] = team  # a contest has one team after another
+            self._teams[job.id] = team
             self._group.create_task(self._supervise_team(team, pace))
         elif job.id in self._teams:
             self._teams[job.id].on_run_report(report)

@@ -137,8 +137,8 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     size: NetSize | Literal["auto"] = Field(
         default="auto",
         description=(
-            "net size to grow to; auto: start with nano, and switch to a larger size once that plays better in "
-            "the same time"
+            "net size to grow to; auto: start with nano, and grow after enough samples or when a size has levelled "
+            "off, up to the largest size that `serve` can search in time"
         ),
     )
     net_version: NetVersion = Field(

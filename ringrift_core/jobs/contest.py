@@ -1,4 +1,4 @@
-"""A training run in which two sizes of net compete (docs/design/training.md).
+"""A training run in which two sizes of net compete (docs/formats/job.md). Only a user's own job spec starts one.
 
 The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins
 significantly more than its share of a match in which both have equal time for a decision; else the smaller one does, so

@@ -176,6 +176,12 @@ class TrainingSpec(Hyperparameters, BaseSpec):
             raise ValueError("choose either a parent to continue from or a size for a new net")
         return self
 
+    @model_validator(mode="after")
+    def _refuse_contest_in_group(self) -> Self:
+        if self.rival is not None and self.group is not None:
+            raise ValueError("a contest cannot run in a DDP group: remove `rival` or `group`")
+        return self
+
 
 class RequiredWinRates(BaseSpec):
     """Win rates in two-player games that a candidate must exceed; None: the documented ones."""

@@ -3,7 +3,6 @@
 cut: of four ranks on three machines, one loses its link silently; the other three divide the same batch.
 ranks: rank 0 is killed, and the group restarts; then a helper's rank is killed, and the run continues alone.
 slow: a group on a slow link is reported.
-contest: a group trains the first net of a contest, and the run continues with the second.
 """
 
 import json
@@ -16,12 +15,11 @@ from time import monotonic
 
 import psutil
 
-from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.group_messages import ENDPOINT_FILE
 from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 from tests.soak.ddp_nodes import LIMIT_S, main
 from tests.soak.servers import HOSTS, hosts
-from tests.support.builders.training_shards import KEY, games, shard, spec
+from tests.support.builders.training_shards import games, shard, spec
 from tests.support.system import ddp_checks
 from tests.support.system.waiting import wait_until
 
@@ -130,16 +128,5 @@ def slow(folder):
         return group.expect("slow_group")
 
 
-def contest(folder):
-    create_net_file(folder / "parent.pth", KEY, "nano", 1)
-    with running_group(folder, "ab") as group:
-        group.start("a", steps=1000, parent=folder / "parent.pth", rival={"size": "micro", "kept": folder / "kept.pth"})
-        group.join(b=1)
-        group.expect("group", machines=1)
-        pace = group.expect("pace", size="micro")
-        assert "group_failed" not in (folder / "a" / "reports").read_text()
-        return pace
-
-
 if __name__ == "__main__":
-    main(__doc__, cut, ranks, slow, contest)
+    main(__doc__, cut, ranks, slow)

@@ -1,130 +1,117 @@
-"""Decides when nets grow; pure.
+"""Decides when nets grow; pure (docs/design/training.md#larger-nets).
 
-When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
-in the same time continues (ringrift_core/jobs/contest.py). The wait is counted in samples, so nets
-grow sooner on more machines. Where several machines may train, there is also a contest each time the samples have
-doubled, and a larger net that has lost is trained beside the loop until the next one. Nets below the first size have
-these early contests too, because they keep making champions while they gain little.
+A net grows to the next named size once this cluster has trained enough samples at its present size, or earlier if that
+size has levelled off. It never shrinks, so it grows only to a size that `serve` can search and the cluster can train.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
-from math import ceil
-from typing import NamedTuple
 
-from managers.deciders.scheduling.training_limits import concurrent_runs_max, trainers_max
+from managers.deciders.learning.measured_gains import has_levelled_off
+from managers.deciders.learning.pacing import BATCH_MIN, CPU_COST_PER_S, STEPS_MIN
+from managers.deciders.scheduling.training_limits import RUN_S, gpu_trainers
 from managers.state.cluster_state import ClusterState
-from managers.state.records.jobs import Job
+from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import Learner, NetRecord
-from managers.state.records.tasks import RivalTrainingTask, is_size_contest
 from managers.state.schema import require_schema
 from ringrift_core.config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.nn.net_cost import count_parameters, inference_multiplications
+from ringrift_core.nn.net_cost import inference_multiplications
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 
 FIRST_SIZE = "nano"
-STALLED_SAMPLES = 1 << 23  # samples without a gain that lead to a contest; two cores need about two hours for them
+# A net grows to each of these sizes after this many samples at its previous size.
+SAMPLES_TO_REACH = {
+    "nano": 2_000_000,
+    "micro": 20_000_000,
+    "small": 80_000_000,
+    "base": 160_000_000,
+    "large": 320_000_000,
+    "huge": 640_000_000,
+}
+# Without a GPU, a net that has levelled off still needs this share of those samples. CPUs train so little between two
+# tests that a few failed tests do not show a size's limit, and a larger net would learn even more slowly.
+CPU_SAMPLES_SHARE = 0.5
+SERVE_MULTIPLICATIONS_PER_S = 2e10  # one core that searches one game in fp32 (benchmarks/serve_net_sizes.py)
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
-COOLDOWN_FACTOR = 2.0  # after a contest, ordinary runs get this multiple of its time, or too many samples stay unused
-RETRY_S = 3600.0  # pause after a contest without a result, since the larger net may not fit in memory
+RETRY_S = 3600.0  # pause after a failed attempt to grow, since the larger net may not fit in memory
 
 
-@dataclass(frozen=True, slots=True)
-class RivalNet:
-    """A larger net that has lost a contest, and the node that keeps it."""
+def choose_larger_size(state: ClusterState, game: str, settings: Settings, *, has_gpu: bool = True) -> str | None:
+    """Return the size to which the next run grows a game's net, or None if the net keeps its size.
 
-    node: str
-    size: str
-
-
-class NetSizes(NamedTuple):
-    """The sizes that a run trains, as in a TrainingTask."""
-
-    size: str | None = None  # None: that of its parent
-    rival_size: str | None = None
-
-
-def choose_net_sizes(state: ClusterState, game: str, net: NetRecord, settings: Settings) -> NetSizes:
-    """Choose the size in which a net is trained further, or two sizes that compete. A net never shrinks."""
-    present = net.arch
-    larger = list_larger_sizes(net.arch)
-    configured = settings.training.size
-    if configured != "auto":
-        return NetSizes(configured if can_grow(present, configured) else None)
-
+    `has_gpu` is False when none of the members' GPUs is usable.
+    """
     learner = state.learner(game)
-    is_tried_early = trainers_max(state, settings) > 1 or _relative_param_count(game, present) < 1
-    is_due = _has_plateaued(learner, net) or (is_tried_early and _has_doubled_samples(learner, net))
-    if not larger or not is_due:
-        return NetSizes()
-    taking_turns = ceil(max(1, len(settings.active_games)) / concurrent_runs_max(state, settings))
-    return NetSizes(present, larger[0]) if net.at > _contest_cooldown_end(state, game, taking_turns) else NetSizes()
-
-
-def find_rival_net_to_train(state: ClusterState, game: str, settings: Settings) -> RivalNet | None:
-    """The larger net that should be trained beside the loop now; None during a contest, and on too few machines."""
-    if state.schema_version < RivalTrainingTask.SINCE:
+    size = _present_size(learner)
+    if size is None:
         return None
+    configured_size = settings.training.size
+    if configured_size != "auto":
+        return configured_size if can_grow(size, configured_size) else None
+
+    larger_size = next_size(state, game, settings, has_gpu=has_gpu)
+    if larger_size is None:
+        return None
+    is_due = count_trained_samples(learner, size) >= SAMPLES_TO_REACH[larger_size] or has_levelled_off(learner)
+    return larger_size if is_due else None
+
+
+def next_size(state: ClusterState, game: str, settings: Settings, *, has_gpu: bool = True) -> str | None:
+    """Return the size to which a game's net would grow if it levelled off now.
+
+    Return None if waiting for growth would be in vain: the game has no net, its size is fixed, `serve` would be too
+    slow, the cluster's CPUs cannot afford the larger net, or a run of that size has recently failed.
+    """
     learner = state.learner(game)
-    net = learner.nets.get(learner.player or "")
-    if net is None or settings.training.size != "auto" or trainers_max(state, settings) == 1:
+    size = _present_size(learner)
+    if size is None or settings.training.size != "auto":
         return None
-    latest = _latest_contest(state, game)
-    if latest is None or latest.outcome is None or latest.node not in state.members or not is_size_contest(latest.task):
+    larger_size = next(iter(list_larger_sizes(size)), None)
+    if larger_size is None or not can_serve(game, larger_size):
         return None
-    smaller = latest.task.size
-    larger = latest.task.rival_size
-    assert larger is not None, "a contest has two sizes"
-    is_competing = any(is_size_contest(job.task) for job in state.jobs.active_for_game(game, "training"))
-    return None if is_competing or smaller != net.arch else RivalNet(latest.node, larger)
+
+    if not has_gpu or not gpu_trainers(state, settings):
+        samples_min = CPU_SAMPLES_SHARE * SAMPLES_TO_REACH[larger_size]
+        if not can_train_on_cpu(game, larger_size) or count_trained_samples(learner, size) < samples_min:
+            return None
+    return None if _has_recently_failed_to_grow(state, game, larger_size) else larger_size
 
 
-def _plateau_sample_count(game: str, size: str) -> int:
-    """STALLED_SAMPLES, or fewer for a net below the first size, which reaches its limit sooner."""
-    return round(STALLED_SAMPLES * min(1.0, _relative_param_count(game, size)))
+def can_serve(game: str, size: str) -> bool:
+    """Whether one core finishes the search of the web game's top difficulty within its time limit."""
+    tier = LADDER[max(LADDER)]
+    search_s = tier.sims * inference_multiplications(game, size) / SERVE_MULTIPLICATIONS_PER_S
+    return search_s <= tier.think_time_ms / 1000
 
 
-def _relative_param_count(game: str, size: str) -> float:
-    return count_parameters(game, size) / count_parameters(game, FIRST_SIZE)
+def can_train_on_cpu(game: str, size: str) -> bool:
+    """Whether one core makes STEPS_MIN steps of the smallest batch in the time of a run."""
+    samples_per_s = CPU_COST_PER_S / inference_multiplications(game, size)
+    return samples_per_s * RUN_S >= STEPS_MIN * BATCH_MIN
 
 
-def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
-    """Whether the run that made a net has passed 1, 2, 4, ... times its `_plateau_sample_count`."""
-    parent = learner.nets.get(net.parent or "", net)
-    unit = _plateau_sample_count(learner.game, net.arch)
-    before, after = ((record.samples_total // unit).bit_length() for record in (parent, net))
-    return after > before
+def count_trained_samples(learner: Learner, size: str) -> int:
+    """Count the samples that this cluster's runs have trained at a size. What a net learned elsewhere is left out."""
+    samples = 0
+    previous_run = None
+    for run in learner.history:
+        if run.arch == size and previous_run is not None and previous_run.arch == size:
+            samples += run.samples - previous_run.samples  # includes the runs that were thinned out between the two
+        elif run.arch == size:
+            samples += run.steps * run.batch
+        previous_run = run
+    return samples
 
 
-def _has_plateaued(learner: Learner, net: NetRecord) -> bool:
-    """Whether a net's last `_plateau_sample_count` samples made neither a champion by a gauntlet nor a larger net."""
-    champions = {reign.sha256 for reign in learner.reigns if reign.kind == "gate"}
-    size = net.arch
-    since = net.samples_total - _plateau_sample_count(learner.game, net.arch)
-    while net.samples_total > since:
-        parent = learner.nets.get(net.parent or "")
-        if parent is None or parent.samples_total >= net.samples_total:
-            return False  # its history is unknown, as for a net that a person has added
-        if net.sha256 in champions or parent.arch != size:
-            return False
-        net = parent
-    return True
+def _present_size(learner: Learner) -> str | None:
+    net = None if learner.player is None else learner.nets.get(learner.player)
+    return None if net is None else net.arch
 
 
-def _contest_cooldown_end(state: ClusterState, game: str, games: int) -> float:
-    """Return when the next contest may begin, given that `games` configurations share the time for contests."""
-    job = _latest_contest(state, game)
-    if job is None or job.ended_at is None:
-        return 0.0
-    if job.outcome is None or job.started_at is None:
-        return job.ended_at + RETRY_S
-    return job.started_at + (1 + COOLDOWN_FACTOR) * games * (job.ended_at - job.started_at)
-
-
-def _latest_contest(state: ClusterState, game: str) -> Job | None:
-    finished = reversed(state.jobs.finished.values())
-    return next((job for job in finished if is_size_contest(job.task) and job.game == game), None)
+def _has_recently_failed_to_grow(state: ClusterState, game: str, size: str) -> bool:
+    failed_tasks = (job.task for job in state.jobs.recent_jobs(state.now - RETRY_S) if job.status is JobStatus.FAILED)
+    return any(task.kind == "training" and task.game == game and task.size == size for task in failed_tasks)
 
 
 def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:
@@ -143,10 +130,9 @@ def require_known_size(state: ClusterState, size: str | None) -> None:
         require_schema(state.schema_version, 2, f"a net of size {size}")
 
 
-def relative_step_cost(game: str, net: NetRecord, size: str | None, rival_size: str | None = None) -> float:
-    """Return the time of a training step with a run's sizes, relative to a step with the net's present size."""
-    costs = (_training_cost_per_sample(game, arch) for arch in (size or net.arch, rival_size) if arch)
-    return sum(costs) / _training_cost_per_sample(game, net.arch)
+def relative_step_cost(game: str, net: NetRecord, size: str | None) -> float:
+    """Return the time of a training step at `size`, relative to the net's present size. None keeps that size."""
+    return _training_cost_per_sample(game, size or net.arch) / _training_cost_per_sample(game, net.arch)
 
 
 def _training_cost_per_sample(game: str, size: str) -> float:

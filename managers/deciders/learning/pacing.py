@@ -17,7 +17,6 @@ from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
 from managers.deciders.scheduling.training_limits import (
     RUN_S,
-    SHARE_S,
     concurrent_runs_max,
     gpu_counts_per_trainer,
 )
@@ -38,7 +37,7 @@ SLACK = 0.9  # usable share of `training.passes`; a run that wanted all of it wo
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # shortest time between the starts of two runs
 COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
-CONTEST_S = 240.0  # training time of two competing nets; the matches of the largest take the rest of ten minutes
+GROWTH_RUN_S = 240.0  # a run that grows a net is planned shorter than RUN_S, because its speed is only estimated
 BATCH_MIN = 256
 BATCH_MAX = 4096  # exceeded only to use more GPUs
 STEPS_MAX = 4000  # a run that would need more steps gets a larger batch
@@ -116,9 +115,9 @@ class LearningLoopTuner:
     ) -> StepsAndBatch:
         """Choose the steps and the batch size for the next run of a configuration that already has a net.
 
-        `cost` is the time of a step relative to earlier runs. It exceeds 1 when the net grows or two sizes compete.
-        Such a run learns from the whole window, as far as CONTEST_S allows. If `has_gpu` is false, a speed that was
-        measured on a GPU is replaced by an estimate for CPUs.
+        `cost` is the time of a step relative to earlier runs. It exceeds 1 when the net grows. Such a run learns from
+        the whole window, as far as GROWTH_RUN_S allows. If `has_gpu` is false, a speed that was measured on a GPU is
+        replaced by an estimate for CPUs.
         """
         training = self.settings.training
         learner = state.learner(game)
@@ -135,9 +134,7 @@ class LearningLoopTuner:
         samples_max = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
         samples = min(samples_max, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
         if cost > 1:
-            # Helpers start again for each net, so two shared runs are slower than the measured one.
-            starting_s = SHARE_S * (1 - 1 / self.helper_speedup(state, game))
-            samples_max *= (CONTEST_S - starting_s) / RUN_S / cost
+            samples_max *= GROWTH_RUN_S / RUN_S / cost
             samples = min(samples_max, max(samples, replay_window_size(learner.total_data.rows)))
 
         batch = training.batch_size
@@ -149,11 +146,6 @@ class LearningLoopTuner:
             trainers = max(_training_gpu_count(state, self.settings), _round_gpu_count(group_gpus))
             batch = _choose_batch_size(samples, steps_max, trainers)
         return StepsAndBatch(max(1, round(samples / batch)), batch)
-
-    def helper_speedup(self, state: ClusterState, game: str) -> float:
-        """Return the speed of a configuration's measured run relative to a single machine."""
-        speed = self.learning_speeds(state).get(game)
-        return 1.0 if speed is None else speed.speedup
 
     def choose_sims(self, state: ClusterState, game: str) -> int:
         """Choose the simulations of a full search, so that selfplay makes no more samples than training can use.

@@ -21,7 +21,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
-from managers.state.records.tasks import GauntletOptions, RivalTrainingTask, TrainingTask
+from managers.state.records.tasks import GauntletOptions, TrainingTask
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
@@ -112,46 +112,35 @@ class TrainingCoordinator:
         # Choose the size of the net and the length of the run.
         if parent is None:
             first_size = growth.FIRST_SIZE if training.size == "auto" else training.size
-            sizes = growth.NetSizes(grown or first_size)
+            size: str | None = grown or first_size
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
-                sizes = self._choose_net_sizes(state, learner, parent)
+                size = self._choose_larger_size(state, game, has_gpu=has_gpu)
             else:
-                sizes = growth.NetSizes(growth.validate_larger_size(game, parent, grown))
-            cost = growth.relative_step_cost(game, parent, *sizes)
+                size = growth.validate_larger_size(game, parent, grown)
+            cost = growth.relative_step_cost(game, parent, size)
             run = self._tuner.choose_run_size(state, game, cost, has_gpu=has_gpu)
-        growth.require_known_size(state, sizes.size)
+        growth.require_known_size(state, size)
 
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gauntlet_options(self._settings) if self._tests_every_net else None
-        task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
+        task = _downgrade_for_schema(state, self.build_task(learner, parent, size, run, seed))
 
         # Record the device that the length assumes, so that a run sized for a GPU is kept off CPUs (gpu_runs.py).
         is_paced = parent is not None and training.steps == "auto"
         if state.schema_version >= 2 and (is_paced or not has_gpu):
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
-        return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
+        return task.model_copy(update={"gate": gate})
 
-    def _choose_net_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> growth.NetSizes:
-        """Choose the sizes of the next run. After a failure the net does not grow, since that needs more memory."""
-        if failure_streak(state, learner.game, "training").count:
-            return growth.NetSizes()
-        return growth.choose_net_sizes(state, learner.game, net, self._settings)
-
-    def rival_task(self, state: ClusterState, job: Job) -> RivalTrainingTask | None:
-        """Repeat a run's task for the rival net, with as many steps as one machine has time for."""
-        game = job.game
-        task = job.task
-        rival = growth.find_rival_net_to_train(state, game, self._settings)
-        learner = state.learner(game)
-        if rival is None or not isinstance(task, TrainingTask):
+    def _choose_larger_size(self, state: ClusterState, game: str, *, has_gpu: bool) -> str | None:
+        """Choose the size to grow to, if any. After a failure the net does not grow, since that needs more memory."""
+        if failure_streak(state, game, "training").count:
             return None
-        cost = growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
-        run = self._tuner.choose_run_size(state, game, cost)
-        steps = int(run.steps * run.batch / task.batch / self._tuner.helper_speedup(state, game))
-        changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}
-        return RivalTrainingTask(run=job.id, training=task.model_copy(update=changes), node=rival.node)
+        return growth.choose_larger_size(state, game, self._settings, has_gpu=has_gpu)
+
+    def rival_task(self, state: ClusterState, job: Job) -> None:
+        """Return None, because no rival net is trained. Programs written for 0.4.0 may call this method."""
 
     def distillation_task(self, state: ClusterState, game: str, size: str) -> TrainingTask:
         """Plan the training of a small net from scratch. Raise PreconditionError if there are too few games."""

@@ -1,19 +1,16 @@
-"""Decides where the child jobs of training runs may run, and queues rivals; pure.
+"""Decides where the child jobs of training runs may run; pure.
 
-Helpers share a run's work (training_groups.py); a rival trains the larger net that lost the last contest.
-A run can do without either, so each is tried once. The state ends them with their run (managers/state/records/jobs.py).
+Helpers share a run's work (training_groups.py). A run can do without them, so each is tried once. The state ends them
+with their run (managers/state/records/jobs.py).
 """
 
 from collections.abc import Mapping
 
-from managers.deciders.decision import Decision, wait_condition
-from managers.deciders.learning.growth import RETRY_S, RivalNet, find_rival_net_to_train
-from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.retired_contests import RIVAL_NOT_NEEDED
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
 from managers.deciders.scheduling.training_limits import rank_helper_nodes
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Cancel, Enqueue
-from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import RivalTrainingTask, TrainingHelperTask
 from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
@@ -24,41 +21,10 @@ RANKED_LAST_S = 3600.0  # a node whose helper job failed is the last choice for 
 FAILURES = frozenset({JobStatus.FAILED, JobStatus.LOST})
 
 
-def decide_rival_training(
-    settings: Settings, coordinator: TrainingCoordinator, state: ClusterState, now: float
-) -> Decision:
-    """Queue at most one rival for each run, so that the larger net never sees a sample more often."""
-    decision = Decision()
-    if state.halt is not None:
-        return decision
-    for job in state.jobs.active.values():
-        if job.task.kind == "rival":
-            wanted = find_rival_net_to_train(state, job.game, settings)
-            if wanted != RivalNet(job.task.node, job.task.training.size or ""):
-                decision += Decision((Cancel(job=job.id, reason="the larger net is no longer needed"),))
-        elif job.task.kind == "training" and job.status in ASSIGNED:
-            decision += _queue_rival(coordinator, state, job, now)
-    return decision
-
-
-def _queue_rival(coordinator: TrainingCoordinator, state: ClusterState, run: Job, now: float) -> Decision:
-    for job in state.jobs.recent_jobs(min(run.queued_at, now - RETRY_S)):
-        if job.task.kind == "rival" and job.game == run.game:
-            if job.ended_at is None or job.task.run == run.id:
-                return Decision()
-            if job.status is JobStatus.FAILED and (left_s := job.ended_at + RETRY_S - now) > 0:
-                reason = f"{job.id} failed; next attempt in {left_s:.0f} s"
-                return Decision(waits=(wait_condition(run.game, "rival", reason),))
-            break
-    task = coordinator.rival_task(state, run)
-    return Decision(() if task is None else (Enqueue(task=task, priority=CHILD_PRIORITY, attempts_max=1),))
-
-
 def rank_nodes_for_child_job(state: ClusterState, settings: Settings, job: Job, now: float) -> Mapping[str, str]:
     """Map all members, the best first, to the reason why they may not run a child job, or to "" if they may."""
     if isinstance(job.task, RivalTrainingTask):
-        holder = job.task.node
-        return {node: "" if node == holder else f"the larger net is on {holder}" for node in state.members}
+        return dict.fromkeys(state.members, RIVAL_NOT_NEEDED)
 
     failed_at: dict[str, float] = {}
     for past_job in state.jobs.recent_jobs(now - RANKED_LAST_S):
@@ -71,9 +37,6 @@ def rank_nodes_for_child_job(state: ClusterState, settings: Settings, job: Job, 
     for node, ended_at in failed_at.items():
         if now < ended_at + EXCLUDED_S and reasons.get(node) == "":
             reasons[node] = "a helper job failed there recently"
-    rival = find_rival_net_to_train(state, job.game, settings)
-    if rival is not None and not reasons[rival.node]:
-        reasons[rival.node] = "is reserved for training the larger net"
     return reasons
 
 

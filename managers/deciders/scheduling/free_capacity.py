@@ -63,7 +63,7 @@ class FreeCapacity:
     memory_bytes: float  # memory that is left for further jobs
     selfplay: list[Job]  # preemptible jobs; the last one is cancelled first
     memory_max_bytes: float  # memory that would be free if no job ran
-    is_training: bool  # it has a training, helper or rival job
+    is_training: bool  # it has a training or helper job
     trials: int = 0  # number of experiment trials on the node
     assigned_cores: int = 0  # cores that this decision has assigned
     reserved: bool = False  # reserved for a job that has waited long: only selfplay and canaries may still begin
@@ -139,7 +139,7 @@ class FreeCapacity:
         return TOO_LITTLE_MEMORY if free_bytes < self.job_memory_needed(job) else None
 
     def _optional_job_wait_reason(self, job: Job) -> Condition | None:
-        """Why a helper, rival or trial must wait, rather than compute slowly here."""
+        """Why a helper or trial must wait, rather than compute slowly here."""
         if is_child_task(job.task) and (self.is_training or (self.member.gpus and not self.uses_gpu_slots_well(job))):
             return ALREADY_TRAINING if self.is_training else NO_GPU
         if job.task.kind == "trial" and (job.task.needs_gpu or self.slots):

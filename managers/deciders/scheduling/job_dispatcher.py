@@ -24,7 +24,6 @@ from types import MappingProxyType
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, describe_retry, wait_condition
 from managers.deciders.learning.gpu_runs import nodes_without_gpu
-from managers.deciders.learning.growth import find_rival_net_to_train
 from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner, gpus_used_for_batch
 from managers.deciders.scheduling.free_capacity import (
@@ -85,8 +84,8 @@ class Dispatcher:
 
         `unfit` maps nodes that get no jobs to the reason. `machines` are the resources in each node's latest heartbeat;
         for a node without one its member record counts. A draining node finishes its jobs, but its selfplay is
-        cancelled, because it would never finish, and its helpers and rivals return to the queue. So do the trials of a
-        rented machine, which is about to be destroyed.
+        cancelled, because it would never finish, and its helpers return to the queue. So do the trials of a rented
+        machine, which is about to be destroyed.
         """
         if state.halt is not None:
             return Decision()
@@ -391,21 +390,16 @@ class JobPlacer:
         foreign = self._rentals_on_other_games(job)
         rank_counts = self._ddp_rank_counts(job)
         busy = set[str]()
-        rivals = set[str]()
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-            rival_nets = (
-                find_rival_net_to_train(self._state, game, self._settings) for game in self._settings.active_games
-            )
-            rivals = {rival.node for rival in rival_nets if rival is not None}
         busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
-        if not (foreign or busy or rivals or len(set(rank_counts.values())) > 1):
+        if not (foreign or busy or len(set(rank_counts.values())) > 1):
             return ranked
 
         def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
             ranks, local_ranks = rank_counts.get(node, (0, 0))
-            return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks, node in rivals
+            return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks
 
         return sorted(ranked, key=penalties)
 

@@ -4,7 +4,6 @@ Nodes that cannot take the job are ranked last, with a reason. The others get a 
 throughput (the node's speed at such jobs, relative to the fastest node), reliability (how few of its latest jobs
 failed), free (its share of free cores) and locality (how much of the job's games or nets the node produced itself). A
 node that has not run such a job counts as fast; where the job computes on GPUs, one without a free GPU counts as slow.
-For a contest, the node that keeps the larger net counts as fast and as local.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -107,9 +106,8 @@ class NodeSelector:
         slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
         refusals = self.refusals(job)
         members = self._state.members
-        holder = node_with_rival_net(self._state, job)
         ranked = [
-            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""), holder=holder)
+            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""))
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda choice: (choice.unfit != "", -choice.score, choice.node)))
@@ -164,11 +162,9 @@ class NodeSelector:
         needs_gpu = node in members and bool(members[node].gpus) and not self._state.is_guest(node)
         return any(member.gpus or not needs_gpu for member in others)
 
-    def _score_node(
-        self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str, *, holder: str | None
-    ) -> RankedNode:
+    def _score_node(self, member: Member, job: Job, taken: int, slow: Collection[str], refusal: str) -> RankedNode:
         unfit = self.why_unfit(member)
-        parts = {} if unfit else self._score_components(member, job, taken, slow, holder)
+        parts = {} if unfit else self._score_components(member, job, taken, slow)
         score = sum(WEIGHTS[name] * part for name, part in parts.items())
         return RankedNode(member.node, score, parts, unfit or refusal)
 
@@ -180,18 +176,14 @@ class NodeSelector:
             return describe_implausible_member(member)
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
-    def _score_components(
-        self, member: Member, job: Job, taken: int, slow: Collection[str], holder: str | None
-    ) -> Mapping[str, float]:
+    def _score_components(self, member: Member, job: Job, taken: int, slow: Collection[str]) -> Mapping[str, float]:
         record = self._records.get(member.node, JobOutcomeCounts())
         busy = taken + self._busy.get(member.node, 0)
-        is_holder = member.node == holder
-        speed = 1.0 if is_holder else self._relative_speed(member.node, job)
         return {
-            "throughput": WITHOUT_GPU if member.node in slow else speed,
+            "throughput": WITHOUT_GPU if member.node in slow else self._relative_speed(member.node, job),
             "reliability": 1 - record.failed / (record.done + record.failed + PRIOR_JOBS),
             "free": max(0.0, 1 - busy / member.cores),
-            "locality": 1.0 if is_holder else self._locality_score(member.node, job),
+            "locality": self._locality_score(member.node, job),
         }
 
     def speed_of(self, node: str) -> float | None:
@@ -244,19 +236,6 @@ class NodeSelector:
             measured = self._rates.setdefault((speed_category(job.kind), job.game), {}).setdefault(job.node, [])
             if len(measured) < MEASURED_JOBS:
                 measured.append(rate)
-
-
-def node_with_rival_net(state: ClusterState, job: Job) -> str | None:
-    """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
-    task = job.task
-    if not tasks.is_size_contest(task):
-        return None
-    for past in reversed(state.jobs.finished.values()):
-        is_same = tasks.is_size_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
-        if is_same and past.status is JobStatus.SUCCEEDED:
-            with_gpus = {member.node for member in state.members.values() if member.gpus}
-            return past.node if past.node in with_gpus or not with_gpus else None
-    return None
 
 
 def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float]:

@@ -37,7 +37,7 @@ def required_gpu_bytes(kind: str) -> int:
 
 def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: int) -> int:
     """Estimate the memory per GPU that a run needs to avoid splitting its batches, given the node's GPU count."""
-    size = task.rival_size or task.size or parent_size or ""
+    size = task.size or parent_size or ""
     try:
         arch = NetArch.parse(size)
     except RulesError:
@@ -80,7 +80,7 @@ class GpuLedger:
 
     @property
     def is_training(self) -> bool:
-        """Whether a run, helper or rival has this GPU."""
+        """Whether a run or helper has this GPU."""
         return any(grant.kind == "training" for grant in self.grants.values())
 
     @property

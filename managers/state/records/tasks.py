@@ -101,7 +101,7 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
     save_every: Annotated[int, Field(ge=1)] = 200
     precision: Literal["auto", "fp32", "bf16"] = "auto"
     gate: GauntletOptions | None = None
-    # The size of a larger net that competes with `size` in this run.
+    # The size of a larger net that competes with `size` in this run. Only leaders up to 0.4.0 set it.
     rival_size: Name | None = field_added_in_schema(2, None)
     sized_for: Literal["gpu", "cpu"] | None = field_added_in_schema(2, None)  # None: same steps on any device
     # The version of a new net, or the version to which an older parent is converted.
@@ -139,7 +139,7 @@ class TrainingHelperTask(TrainingChildTask):
 
 
 class RivalTrainingTask(TrainingChildTask):
-    """Train the larger net that lost the latest contest, so that the next contest starts from a better one."""
+    """Train the larger net that lost the latest contest. Only leaders up to 0.4.0 queue this task."""
 
     kind: Literal["rival"] = "rival"
     node: Name  # the only one that stores this net

@@ -13,7 +13,7 @@ from pathlib import Path
 from managers.local_node import LocalNode
 from managers.runtime.every import periodic_service
 from p2p.exchange.retention.net_eviction import choose_evicted_nets
-from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, disk_shortage_bytes
+from p2p.exchange.retention.shard_retention import DEADLINE_S, GAME_RETENTION, GB, disk_shortage_bytes
 from p2p.exchange.transfer.partial_downloads import SUFFIX
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
@@ -22,7 +22,6 @@ from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE, STATE_FI
 POLL_S = 60.0
 PASS_S = 600.0
 ENDED_RUNS_BYTES = 500_000_000  # space for the weights of ended trainings; one huge run leaves 1 GB
-LAST_RESORT_GB = 1.0  # this close to `node.disk_floor_gb`, a rented machine also deletes the nets that lost a contest
 STALLED_S = 600.0  # a download may be deleted after this long without a new chunk
 NET_RETENTION = replace(GAME_RETENTION, name="net_retention", title="Deleting old nets")
 
@@ -55,9 +54,6 @@ class NetRetention:
         deleted = sum(map(self._registry.remove, evicted_nets))
         if deleted:
             logger.info("NET_RETENTION: deleted %d old nets that are no longer needed", deleted)
-
-        if node.state.is_rented(node.name) and disk_shortage_bytes(node) > (SPARE_GB - LAST_RESORT_GB) * GB:
-            deleted += self._delete_losing_larger_nets()
         return deleted
 
     def _list_deletable_nets(self) -> dict[str, int]:
@@ -65,15 +61,6 @@ class NetRetention:
         versions = (net for game in self._node.state.learners for net in self._registry.versions(ConfigKey.parse(game)))
         ordered = sorted(versions, key=lambda net: net.registered_at)
         return {net.sha256: net.size_bytes for net in ordered if net.stage is not Stage.PRODUCTION}
-
-    def _delete_losing_larger_nets(self) -> int:
-        """Delete the larger nets that lost a contest here. The next contest enlarges the current net again."""
-        idle_games = self._node.state.learners.keys() - {job.game for job in self._node.jobs.training_jobs}
-        paths = [path for path in map(self._node.folder.rival, idle_games) if path.exists()]
-        for path in paths:
-            logger.warning("NET_RETENTION: the disk is nearly full; deleting %s", path)
-            path.unlink(missing_ok=True)
-        return len(paths)
 
     def _delete_old_run_weights(self) -> None:
         """Delete the weights of all but the latest ended trainings. Their losses and settings stay."""

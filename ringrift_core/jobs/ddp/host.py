@@ -9,15 +9,10 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.contest import (
-    ContestReportRelay,
-    contestant_folder,
-    contestant_training_spec,
-)
 from ringrift_core.jobs.ddp.heartbeat_membership import LOST_S, GroupMembership
 from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT, StepRate
 from ringrift_core.jobs.ddp.trusted_interface import LOOPBACK, NetworkInterface, require_interface
-from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, EmitReport, JobControl
+from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
 from ringrift_core.storage import make_folder, write_atomic
@@ -77,7 +72,7 @@ class DdpHostSupervisor:
             for report in launch.poll_reports():
                 if report:
                     self._control()  # only working ranks keep the job's heartbeat going
-                    self._forward_report(report, self._control.emit)
+                    self._forward_report(report)
                 if report.get("event") == "stopped":
                     return None
                 self._drop_unusable_helpers()
@@ -88,10 +83,9 @@ class DdpHostSupervisor:
 
     def _train_together(self) -> int | None:
         """Train with the current members. Return 0 if the job is done, or None if it must be launched again."""
-        spec, emit = self._group_spec_and_emit()
         path = self._group.folder / RANK_SPEC
         make_folder(path.parent)
-        write_atomic(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
+        write_atomic(path, self._spec.model_copy(update={"rounds": None}).model_dump_json().encode())
 
         self._group_speed = StepRate()
         failure = ""
@@ -99,7 +93,7 @@ class DdpHostSupervisor:
         try:
             with TorchrunProcess(path, self._processes, self._require_same_interface(), rendezvous) as launch:
                 self._membership.publish_generation(self._members, launch.port)
-                if self._supervise_group(launch, emit) == "done" and self._spec.rival is None:
+                if self._supervise_group(launch) == "done":
                     return 0
         except TrainingError as error:
             failure = str(error)
@@ -112,7 +106,7 @@ class DdpHostSupervisor:
             raise TrainingError(f"this machine no longer has the address {self._interface.address}")
         return self._interface
 
-    def _supervise_group(self, launch: TorchrunProcess, emit: EmitReport) -> object:
+    def _supervise_group(self, launch: TorchrunProcess) -> object:
         """Forward the group's reports until "done" or "stopped", and return that event.
 
         Raises TrainingError if the group fails.
@@ -121,7 +115,7 @@ class DdpHostSupervisor:
         for report in launch.poll_reports():
             if report and report["event"] not in MACHINE_FAULTS:
                 heard_at = monotonic()
-                self._forward_report(report, emit)
+                self._forward_report(report)
                 if report["event"] in {"done", "stopped"}:
                     return report["event"]
 
@@ -166,15 +160,7 @@ class DdpHostSupervisor:
                         self._drop_helper(key, f"the group failed repeatedly: {failure}")
             return
 
-    def _group_spec_and_emit(self) -> tuple[TrainingSpec, EmitReport]:
-        """Return the spec that a group trains, and where its reports go. In a contest it covers only one net."""
-        if self._spec.rival is None:
-            return self._spec, self._control.emit
-        is_larger = self._size == self._spec.rival.size
-        spec = contestant_training_spec(self._spec, is_larger=is_larger)
-        return spec, ContestReportRelay(self._control.emit, int(is_larger))
-
-    def _forward_report(self, report: Report, emit: EmitReport) -> None:
+    def _forward_report(self, report: Report) -> None:
         """Pass on a report of the ranks, so that the node sees one uninterrupted run."""
         if report["event"] == "device":
             self._on_gpu = report["device"] != "cpu"
@@ -184,9 +170,9 @@ class DdpHostSupervisor:
             if report["size"] != self._size:
                 self._size = str(report["size"])
                 self._solo_speed = StepRate()
-                emit(report | self._membership.endpoint.model_dump(include={"address", "port"}))
+                self._control.emit(report | self._membership.endpoint.model_dump(include={"address", "port"}))
         elif report["event"] != "stopped" or self._control.stop_requested:
-            emit(report)
+            self._control.emit(report)
 
     def _record_speed(self, report: Report) -> None:
         speed = self._group_speed if self._members else self._solo_speed
@@ -223,9 +209,7 @@ class DdpHostSupervisor:
         """Return the helpers that could train the current net; there are none once its candidate is written."""
         helpers = self._membership.helpers.items()
         ready = tuple(key for key, status in helpers if status.size == self._size and not status.has_left)
-        spec = self._spec
-        out = spec.out if spec.rival is None else contestant_folder(spec, is_larger=self._size == spec.rival.size)
-        return () if (out / CANDIDATE_FILE).exists() else ready
+        return () if (self._spec.out / CANDIDATE_FILE).exists() else ready
 
     def _drop_unusable_helpers(self) -> None:
         membership = self._membership

@@ -26,7 +26,6 @@ from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.scheduling.child_jobs import decide_rival_training
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
@@ -349,7 +348,6 @@ class SimLeader:
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
             "RUN_HELPER": partial(decide_helper_jobs, settings),
-            "RIVAL_TRAINING": partial(decide_rival_training, settings, TrainingCoordinator(settings)),
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
             "RATINGS": RatingScheduler(settings, lambda: sim.verification.withdrawn).decide,

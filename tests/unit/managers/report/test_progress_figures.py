@@ -15,7 +15,7 @@ from managers.report.job_details import JobFilter, list_job_rows
 from managers.report.learning.champion_eta import EtaEstimator
 from managers.report.learning.live_curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
 from managers.report.node_status import JobActivity, StatusInputs, build_node_status
-from managers.state.commands import Assign, Complete, Join, MarkJobStarted, RequeueJob
+from managers.state.commands import Assign, Join, MarkJobStarted, RequeueJob
 from managers.state.records.tasks import GauntletOptions, TrainingTask
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import (
@@ -105,22 +105,13 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     assert second.text == "training of 100 steps restarted, from its last checkpoint if it has one"
 
 
-@pytest.mark.parametrize(
-    ("winner", "wanted"),
-    [
-        ("nano", "the net stays nano: a micro net was not clearly stronger in the same time"),
-        ("micro", "the net grows from nano to micro, which played better in the same time"),
-    ],
-)
-def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted):
+@pytest.mark.parametrize(("size", "wanted"), [("nano", []), ("micro", ["the net has grown to size micro"])])
+def test_the_output_says_when_a_net_has_grown(size, wanted):
     loop = single_node()
-    job = loop.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-    fence = loop.start_job(job)
-    (began,) = describe_transitions(loop.state, loop.results[-1])
-    made = training_outcome(digest(1)).model_copy(update={"arch": winner})
-    ended = loop.do(Complete(job=job, fence=fence, outcome=made))
-    assert began.text.endswith("; a micro net competes, so this takes longer")
-    assert ("outcome", wanted) in [(it.weight, it.text) for it in describe_transitions(loop.state, ended)]
+    loop.train_net(digest(1))
+    outcome = training_outcome(digest(2)).model_copy(update={"arch": size})
+    result = loop.complete(loop.enqueue(training(parent=digest(1))), outcome)
+    assert [line.text for line in describe_transitions(loop.state, result) if "grown" in line.text] == wanted
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():

@@ -1,154 +1,153 @@
-"""When nets are tried in a larger size, and what a person may ask for."""
+"""When nets grow, up to which size, and what a person may ask for."""
 
 import pytest
 
-from managers.deciders.learning.growth import (
-    STALLED_SAMPLES,
-    choose_net_sizes,
-    relative_step_cost,
-    validate_larger_size,
-)
-from managers.state.commands import Complete, Fail
-from managers.state.records.learners import Learner, NetRecord, Reign
-from managers.state.records.tasks import TrainingOutcome
+from managers.deciders.learning import growth
+from managers.deciders.learning.growth import RETRY_S, SAMPLES_TO_REACH, next_size
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from ringrift_core.config.net_sizes import NAMED_SIZES
 from ringrift_core.errors import RulesError
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, training
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, training, training_outcome
 from tests.support.builders.settings import build_settings
+from tests.tidy import ROOT
+
+BATCH = 1000
+MILLION = 1_000_000
+PLENTY = max(SAMPLES_TO_REACH.values())
 
 
-def net(size: str, waits: float = 0.0, number: int = 1) -> NetRecord:
-    """The child of net `number - 1`, with `waits` times the samples that a contest waits for."""
-    return NetRecord(
-        sha256=f"{number:064x}", size_bytes=1, arch=size, version=1,
-        parent=f"{number - 1:064x}", at=1.0, samples_total=int(waits * STALLED_SAMPLES), evaluations=0, job="t",
-    )  # fmt: skip
+class GrowingCluster(StateBuilder):
+    """One machine that has trained a net. Every net claims PLENTY samples, like the child of a bundled net."""
+
+    def __init__(self, size="nano", samples=BATCH, *, gpus=1, game=GAME):
+        super().__init__("a")
+        self.game = game
+        self.join(gpus=gpus)
+        self.count_games(MILLION, game=game)
+        self.train(size, samples)
+
+    @property
+    def net(self):
+        learner = self.learner(self.game)
+        return learner.nets[learner.current]
+
+    def train(self, size, samples):
+        learner = self.learner(self.game)
+        steps = samples // BATCH
+        task = training(self.game, learner.current).model_copy(update={"steps": steps, "batch": BATCH})
+        outcome = training_outcome(digest(len(learner.nets) + 1), samples=PLENTY)
+        self.complete(self.enqueue(task), outcome.model_copy(update={"arch": size, "steps": steps}))
+
+    def size_of_next_run(self, configured="auto", *, has_gpu=True):
+        coordinator = TrainingCoordinator(build_settings(self.game, training={"size": configured}))
+        task = coordinator.training_task(self.state, self.game, has_gpu=has_gpu)
+        assert task.rival_size is None
+        return task.size
 
 
-def lineage(**waits_by_size: list[float]) -> list[NetRecord]:
-    each = [(size, waits) for size, series in waits_by_size.items() for waits in series]
-    return [net(*it, number) for number, it in enumerate(each, 1)]
-
-
-def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, games=(GAME,)):
-    reigns = tuple(
-        Reign(sha256=it.sha256, seq=1, at=0.0, kind=how, replaced=None, evidence=None, reason="") for it in champions
-    )
-    learner = Learner(game=GAME, nets={it.sha256: it for it in nets}, reigns=reigns)
-    state = (cluster or StateBuilder("a")).state.model_copy(update={"learners": {GAME: learner}})
-    sizes = choose_net_sizes(state, GAME, nets[-1], build_settings(*games, training={"size": asked}))
-    return sizes if sizes.rival_size else sizes.size
+@pytest.fixture
+def levelled_off(monkeypatch):
+    monkeypatch.setattr(growth, "has_levelled_off", lambda _learner: True)
 
 
 @pytest.mark.parametrize(
-    ("size", "waits", "wanted"),
-    [
-        ("nano", [0.5, 0.9, 1.4], None),
-        ("nano", [0.5, 1.4, 1.6], ("nano", "micro")),
-        ("small", [0.5, 1.7, 1.8], ("small", "base")),
-        ("huge", [0.5, 1.4, 1.6], None),
-        ("1x16", [0.5, 0.6, 0.7], None),
-        ("1x16", [0.5, 0.6, 0.75], ("1x16", "nano")),  # with 22 % of the weights of nano
-    ],
+    ("size", "larger_size", "gpus"), [("1x16", "nano", 0), ("nano", "micro", 0), ("small", "base", 1)]
 )
-def test_two_sizes_compete_when_many_samples_have_made_no_champion(size, waits, wanted):
-    nets = lineage(**{size: waits})
-    assert size_of_next(nets, nets[:1]) == wanted
+def test_a_net_grows_after_enough_samples(size, larger_size, gpus):
+    cluster = GrowingCluster(size, SAMPLES_TO_REACH[larger_size] - BATCH, gpus=gpus)
+    assert cluster.size_of_next_run() is None
+    cluster.train(size, BATCH)
+    assert cluster.size_of_next_run() == larger_size
 
 
+def test_samples_from_elsewhere_do_not_count():
+    cluster = GrowingCluster()
+    assert cluster.net.samples_total == PLENTY
+    assert cluster.size_of_next_run() is None
+    assert next_size(cluster.state, GAME, build_settings()) == "micro"
+
+
+def test_the_count_begins_again_with_a_larger_net():
+    cluster = GrowingCluster("nano", PLENTY)
+    cluster.train("micro", MILLION)
+    assert cluster.size_of_next_run() is None
+
+
+def test_runs_that_the_history_has_dropped_still_count():
+    cluster = GrowingCluster("nano", MILLION)
+    for size in ("nano", "nano", "nano", "micro"):
+        cluster.train(size, MILLION)
+    learner = cluster.learner(GAME)
+    thinned = learner.model_copy(update={"history": (learner.history[0], *learner.history[3:])})
+    assert growth.count_trained_samples(thinned, "nano") == 4 * MILLION
+    assert growth.count_trained_samples(thinned, "micro") == MILLION
+
+
+@pytest.mark.usefixtures("levelled_off")
+@pytest.mark.parametrize(("gpus", "millions", "wanted"), [(1, 1, "micro"), (0, 9, None), (0, 10, "micro")])
+def test_a_net_that_has_levelled_off_grows_early_but_on_cpus_only_after_half_of_the_samples(gpus, millions, wanted):
+    cluster = GrowingCluster("nano", millions * MILLION, gpus=gpus)
+    assert cluster.size_of_next_run() == next_size(cluster.state, GAME, build_settings()) == wanted
+
+
+@pytest.mark.usefixtures("levelled_off")
 @pytest.mark.parametrize(
-    ("games", "gpus", "rest_s"), [((GAME,), 0, 600), ((GAME, OTHER_GAME), 0, 1500), ((GAME, OTHER_GAME), 4, 600)]
+    ("game", "size", "gpus"),
+    [("hexagonal_2p", "small", 1), (GAME, "huge", 1), (GAME, "micro", 0), ("square19_4p", "nano", 0)],
 )
-def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
-    cluster = StateBuilder("a")
-    cluster.join(gpus=gpus)
-    job = cluster.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-    fence = cluster.start_job(job)
-    cluster.advance(300)
-    made = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=1, samples_total=1, rows=1, evaluations=0)
-    cluster.do(Complete(job=job, fence=fence, outcome=made))
-    first, last = lineage(nano=[0, 2])
-    for after_s, wanted in ((rest_s - 10, None), (rest_s + 10, ("nano", "micro"))):
-        nets = [first, last.model_copy(update={"at": cluster.now + after_s})]
-        assert size_of_next(nets, cluster=cluster, games=games) == wanted
+def test_a_net_stays_within_what_can_be_served_and_trained(game, size, gpus):
+    cluster = GrowingCluster(size, PLENTY, gpus=gpus, game=game)
+    assert cluster.size_of_next_run() is None
+    assert next_size(cluster.state, game, build_settings(game)) is None
 
 
-def test_a_contest_that_failed_at_once_is_not_repeated_soon():
-    cluster = StateBuilder("a")
-    cluster.join()
-    job = cluster.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-    while job in cluster.state.jobs.active:
-        cluster.advance(600)
-        cluster.do(Fail(job=job, fence=cluster.start_job(job), reason="not enough memory"))
-    first, last = lineage(nano=[0, 2])
-    for after_s, wanted in ((3500, None), (3700, ("nano", "micro"))):
-        assert size_of_next([first, last.model_copy(update={"at": cluster.now + after_s})], cluster=cluster) == wanted
+def test_a_gpu_that_is_not_usable_allows_no_larger_net():
+    cluster = GrowingCluster("micro", PLENTY)
+    assert cluster.size_of_next_run() == "small"
+    assert cluster.size_of_next_run(has_gpu=False) is None
 
 
-def test_a_net_that_still_improves_has_no_contest():
-    nets = lineage(nano=[0.5, 1.4, 1.6])
-    assert size_of_next(nets, nets[:2]) is None
-    assert size_of_next(nets, nets) is None
+@pytest.mark.parametrize("board", ["square8", "hex8", "square19", "hexagonal"])
+def test_the_docs_state_the_limits_of_each_board(board):
+    page = (ROOT / "docs/design/training.md").read_text("utf-8")
+    for game in (f"{board}_2p", f"{board}_4p"):
+        servable_sizes = [size for size in NAMED_SIZES if growth.can_serve(game, size)]
+        cpu_sizes = [size for size in servable_sizes if growth.can_train_on_cpu(game, size)]
+        assert f"| {board} | {servable_sizes[-1]} | {cpu_sizes[-1]} |" in page
 
 
-def test_champions_without_a_gauntlet_or_from_other_parents_show_no_gain():
-    nets, other = lineage(nano=[0, 1.1]), net("nano", 50, 9)
-    assert size_of_next(nets, nets, how="manual") == ("nano", "micro")
-    assert size_of_next([other, *nets], [other]) == ("nano", "micro")
+@pytest.mark.parametrize(("failed_size", "wanted"), [("micro", None), (None, "micro")])
+def test_only_a_failed_attempt_to_grow_postpones_the_next_one(failed_size, wanted):
+    cluster = GrowingCluster("nano", PLENTY)
+    cluster.fail_job(cluster.enqueue(training(parent=cluster.net.sha256).model_copy(update={"size": failed_size})))
+    cluster.train("nano", BATCH)
+    assert cluster.size_of_next_run() == wanted
+    cluster.advance(RETRY_S + 1)
+    cluster.train("nano", BATCH)
+    assert cluster.size_of_next_run() == "micro"
 
 
-@pytest.mark.parametrize("smaller", [3, 9])  # a net that was kept between contests has fewer samples than its parent
-@pytest.mark.parametrize(("waits", "wanted"), [([3.5, 4.4], None), ([3.5, 4.6], ("micro", "small"))])
-def test_the_wait_begins_again_with_a_larger_net(smaller, waits, wanted):
-    nets = lineage(nano=[smaller], micro=waits)
-    assert size_of_next(nets, nets[:1]) == wanted
+@pytest.mark.parametrize(("size", "wanted"), [("nano", "small"), ("small", None), ("base", None)])
+def test_a_net_grows_to_the_size_in_the_settings_even_on_cpus_and_never_shrinks(size, wanted):
+    assert GrowingCluster(size, PLENTY, gpus=0).size_of_next_run("small") == wanted
 
 
-def test_a_net_from_elsewhere_is_trained_as_it_is():
-    assert size_of_next(lineage(nano=[1.1])) is None
-
-
-def test_nets_that_name_each_other_as_parents_get_an_answer():
-    first, second = lineage(nano=[0.9, 1.1])
-    assert size_of_next([first.model_copy(update={"parent": second.sha256}), second]) is None
-
-
-def test_a_net_grows_to_the_size_in_the_settings_and_never_shrinks():
-    assert size_of_next([net("nano")], asked="small") == "small"
-    assert size_of_next([net("small")], asked="small") is None
-    assert size_of_next([net("base")], asked="small") is None
+def test_there_is_no_next_size_with_a_fixed_size_or_without_a_net():
+    assert next_size(GrowingCluster().state, GAME, build_settings(training={"size": "nano"})) is None
+    assert next_size(StateBuilder("a").state, GAME, build_settings()) is None
 
 
 def test_a_size_that_a_person_asks_for_is_a_larger_one():
-    assert validate_larger_size(GAME, net("nano"), "base") == "base"
+    assert growth.validate_larger_size(GAME, GrowingCluster("nano").net, "base") == "base"
     with pytest.raises(RulesError, match=r"hex8_2p is large: it can grow to huge"):
-        validate_larger_size(GAME, net("large"), "nano")
+        growth.validate_larger_size(GAME, GrowingCluster("large").net, "nano")
     with pytest.raises(RulesError, match=r"hex8_2p is huge: it has the largest size"):
-        validate_larger_size(GAME, net("huge"), "tiny")
+        growth.validate_larger_size(GAME, GrowingCluster("huge").net, "tiny")
 
 
-def test_a_run_takes_as_long_as_the_nets_that_it_trains():
-    as_it_is, grown, both = (
-        relative_step_cost(GAME, net("nano"), *sizes) for sizes in ([None], ["micro"], ["nano", "micro"])
-    )
-    assert as_it_is == 1
-    assert 3 < grown < 7
-    assert both == pytest.approx(1 + grown)
-    assert (
-        2 < relative_step_cost(GAME, net("1x16"), "nano") < 3
-    )  # as measured, although it has 13 times the multiplications
-
-
-@pytest.mark.parametrize(
-    ("gpus", "waits", "wanted"), [(5, [3.9, 4.1], ("nano", "micro")), (5, [2.9, 3.1], None), (1, [3.9, 4.1], None)]
-)
-def test_with_machines_to_spare_a_net_that_still_improves_has_a_contest_at_each_doubling(gpus, waits, wanted):
-    cluster, nets = StateBuilder("a"), lineage(nano=waits)
-    for node in "ab":
-        cluster.join(node, gpus=gpus)
-    assert size_of_next(nets, nets, cluster=cluster) == wanted
-
-
-@pytest.mark.parametrize(("waits", "wanted"), [([0.85, 0.9], ("1x16", "nano")), ([0.8, 0.85], None)])
-def test_a_net_below_the_first_size_has_a_contest_at_each_doubling_on_one_machine(waits, wanted):
-    nets = lineage(**{"1x16": waits})  # four of its own waits are 0.88 of those of nano
-    assert size_of_next(nets, nets) == wanted
+def test_a_step_of_a_larger_net_takes_longer():
+    nano = GrowingCluster("nano").net
+    assert growth.relative_step_cost(GAME, nano, None) == 1
+    assert 3 < growth.relative_step_cost(GAME, nano, "micro") < 7
+    # As measured, although nano has 13 times the multiplications.
+    assert 2 < growth.relative_step_cost(GAME, GrowingCluster("1x16").net, "nano") < 3

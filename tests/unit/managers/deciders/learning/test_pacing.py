@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.learning.pacing import (
-    CONTEST_S,
+    GROWTH_RUN_S,
     NET_S,
     RUN_OVERHEAD_S,
     RUN_S,
@@ -68,10 +68,10 @@ def test_each_new_row_is_drawn_about_twice(cluster: LearningState):
     assert pace().choose_run_size(cluster.state, GAME) == StepsAndBatch(300, 256)
 
 
-def test_two_competing_nets_leave_time_for_their_matches(cluster: LearningState):
+def test_a_run_that_grows_a_net_has_fewer_steps(cluster: LearningState):
     cluster.run(rows=5_000_000, between_s=600, took_s=100 + RUN_OVERHEAD_S, samples=256_000)
     run = pace().choose_run_size(cluster.state, GAME, cost=6)
-    assert 6 * run.steps * run.batch / 2560 == pytest.approx(CONTEST_S, abs=1)
+    assert 6 * run.steps * run.batch / 2560 == pytest.approx(GROWTH_RUN_S, abs=1)
 
 
 def test_the_speed_of_a_smaller_net_does_not_count_once_it_has_grown(cluster: LearningState):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput, node_with_rival_net
+from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput
 from managers.state.commands import Complete, Drain, Fail, ReportSelfplayCount
 from managers.state.records.jobs import Job
 from managers.state.records.learners import SelfplayCount
@@ -16,7 +16,6 @@ from tests.support.builders.cluster_state import (
     gauntlet_outcome,
     selfplay,
     training,
-    training_outcome,
 )
 from tests.unit.managers.split_gauntlet_state import PLAYED, SplitGauntletState
 
@@ -67,25 +66,6 @@ def test_the_fastest_at_such_jobs_comes_first_and_the_unmeasured_count_as_fast(c
     assert parts == {"a": 0.5, "b": 1.0, "c": 1.0}
     other = job(cluster, cluster.enqueue(selfplay(OTHER_GAME)))
     assert all(it.parts["throughput"] == 1 for it in NodeSelector(cluster.state).rank_nodes(other))
-
-
-def test_a_contest_returns_to_the_node_that_keeps_the_larger_net(cluster: StateBuilder):
-    def queued(sizes, parent):
-        return cluster.enqueue(training(parent=parent).model_copy(update={"size": sizes[0], "rival_size": sizes[1]}))
-
-    for node, size, parent, net, seconds in (("a", (None, None), None, A, 10), ("c", ("nano", "micro"), A, B, 400)):
-        name = queued(size, parent)
-        fence = cluster.start_job(name, node)
-        cluster.advance(seconds)
-        complete(cluster, name, fence, training_outcome(net))
-    again = queued(("nano", "micro"), A)
-    assert ranked(cluster, again)[0] == "c"
-    cluster.join("d", gpus=1)
-    assert node_with_rival_net(cluster.state, job(cluster, again)) is None
-    cluster.join("c", session=2, gpus=1)
-    assert node_with_rival_net(cluster.state, job(cluster, again)) == "c"
-    cluster.fail_job(again)
-    assert node_with_rival_net(cluster.state, job(cluster, queued(("micro", "small"), B))) is None
 
 
 def test_a_node_that_was_slow_at_a_part_comes_later_for_a_gauntlet_and_help_speeds_up_nobody():

@@ -201,12 +201,12 @@ def test_the_batch_of_a_long_run_grows_to_fill_its_group():
 
 
 @pytest.mark.parametrize(("nodes", "speedup"), [("abcd", 1.5), ("a", 1)])
-def test_rivals_and_contests_are_sized_by_the_measured_speedup_and_not_by_the_number_of_helpers(nodes, speedup):
+def test_the_speedup_of_a_run_is_measured_and_not_taken_from_the_number_of_helpers(nodes, speedup):
     lan = Lan(dict.fromkeys(nodes, 1))
     lan.train()
     lan.advance(RUN_OVERHEAD_S + ALONE_S / 1.5)
     lan.do(Complete(job=lan.run, fence=lan.job(lan.run).fence, outcome=training_outcome(A)))
-    assert LearningLoopTuner(lan.settings).helper_speedup(lan.state, GAME) == pytest.approx(speedup)
+    assert LearningLoopTuner(lan.settings).learning_speeds(lan.state)[GAME].speedup == pytest.approx(speedup)
 
 
 def test_a_wrong_network_and_a_pending_upgrade_are_reported():

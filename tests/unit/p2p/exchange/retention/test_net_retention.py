@@ -104,16 +104,15 @@ def test_an_own_node_keeps_all_former_champions_on_a_full_disk():
     assert choose_evicted_nets(cluster.state, cluster.node, held, 0, 99) == []
 
 
-def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_running_job(tmp_path: Path, monkeypatch):
+def test_a_full_rented_disk_loses_ended_runs_but_nothing_of_a_running_job(tmp_path: Path, monkeypatch):
     cluster, folder = rented_cluster((GAME, "hex8_3p")), NodeFolder(tmp_path)
     ended, running = next(iter(cluster.state.jobs.finished)), cluster.enqueue_training()
-    kept = [folder.run(running) / "state.pt", folder.run(ended) / "train.jsonl", folder.rival(GAME)]
-    deleted = [folder.run(ended) / "larger" / "state.pt", folder.rival("hex8_3p")]
+    kept = [folder.run(running) / "state.pt", folder.run(ended) / "train.jsonl"]
+    deleted = [folder.run(ended) / "larger" / "state.pt"]
     for path in kept + deleted:
         make_folder(path.parent)
         path.write_bytes(b"weights")
     monkeypatch.setattr("p2p.exchange.retention.net_retention.ENDED_RUNS_BYTES", 5)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
-    jobs = SimpleNamespace(training_jobs=[cluster.job(running)])
-    NetRetention(StubNode(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()
+    NetRetention(StubNode(cluster, RENTED[0], settings=Settings(), folder=folder)).delete_unneeded()
     assert [path for path in kept + deleted if path.exists()] == kept
