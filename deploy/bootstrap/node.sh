@@ -2,7 +2,7 @@
 # Runs a node on a rented machine, for vast.sh and runpod.sh: installs RingRift if it is missing, joins the cluster with
 # the token in RENTAL_TOKEN at the first start, and starts the node again when it ends. Safe to repeat.
 #
-# All files are in /workspace/ringrift, which outlives a stop of the container. The node finds its outer address and port,
+# All files are in /workspace/ringrift, which outlives a stop only at Vast.ai. The node finds its outer address and port,
 # which change with each start, in the variables of the provider. A machine on which no node stays up costs money for
 # nothing, so it is ended after RENTAL_LOST_MINUTES.
 set -uf

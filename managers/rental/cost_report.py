@@ -1,15 +1,15 @@
 """CostReport: what is rented, what it costs, and the results per dollar, for people. Pure."""
 
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Self
+from typing import Annotated
 
-from pydantic import Field, model_validator
+from pydantic import Field
 
 from managers.rental.ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
 from managers.rental.limits import budget_runway_s
 from managers.rental.offer_ranking import MatchedOffer
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text
-from ringrift_core.config.rental_section import MachineRequest, RentalPlan, check_provider_limits
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
 DAY_H = 24
 
@@ -67,11 +67,6 @@ class BudgetChangeRequest(StateRecord):
     max_nodes: Count | None = None
     machines: tuple[MachineRequest, ...] | None = None
     end_all: bool = False  # destroy all machines now; any later request without it resumes renting
-
-    @model_validator(mode="after")
-    def _check_provider_limits(self) -> Self:
-        check_provider_limits(self.machines or ())
-        return self
 
 
 def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:

@@ -111,8 +111,12 @@ class OfferGoneError(OrderRefusedError):
     """Someone else has taken the offer, or no capacity is available: try the next one."""
 
 
+class OfferRefusedError(OrderRefusedError):
+    """The provider lists this offer but will not rent it to this account: avoid it, and try the next one."""
+
+
 class AccountBlockedError(OrderRefusedError):
-    """No order can succeed until a person acts: the key is refused, or the account has no money left."""
+    """No order can succeed until a person acts: the key or the format of orders is refused, or no money is left."""
 
 
 class Provider(Protocol):

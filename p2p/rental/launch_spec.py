@@ -13,7 +13,7 @@ from ringrift_core.errors import InvalidArgumentError
 
 IMAGE = "docker.io/library/python:3.12-slim"
 PORT = 8770
-HOME = "/workspace"  # the folder that outlives a stop of the container
+HOME = "/workspace"  # on the container's disk, which outlives a stop at Vast.ai but not at Runpod
 CUDA_MIN = 13.0  # the CUDA version that the builds of PyTorch in constraints.txt need
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: how long the machine lives on without its cluster
 

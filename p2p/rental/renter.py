@@ -30,6 +30,7 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.state.printable_line import one_line
 from p2p.rental.concurrency import run_concurrently
 from p2p.rental.offers import explain_no_offers, fetch_offers
+from p2p.rental.providers.refusals import RefusalTracker
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
@@ -108,6 +109,7 @@ class Renter:
         self.ledger = ledger
         self._watched_at = ledger.charged_at or clock()
         self._refusals = 0  # consecutive refused orders in the present check
+        self._refused = RefusalTracker()
         self._error = ""  # the error that prevents renting in the present check
         self._recent_errors = deque(("", ""), maxlen=2)  # errors of the last two checks; one alone raises no alarm
         self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
@@ -142,6 +144,9 @@ class Renter:
             if count:
                 await self._refresh_machine_lists(age_s=2 * self.ledger.listing_allowance_s)
                 await self._rent_machines(count, now + ORDERING_S)
+                if self._refused.latest_error and not self._error and not self.ledger.rentals:
+                    self._error = f"no order has succeeded; the latest was refused: {self._refused.latest_error}"
+                    self.waits = one_line(self._error)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
             self.waits = self._error = one_line(str(error))
@@ -174,6 +179,7 @@ class Renter:
             if not choices and not self._error:
                 self.waits = await self._explain_no_offers()
                 return
+            choices = [choice for choice in choices if not self._refused.is_avoided(choice.offer, self._clock())]
             ordered = await self._rent_batch(choices, min(count, BATCH), deadline)
             if not ordered:
                 return
@@ -224,7 +230,9 @@ class Renter:
         except (OrderRefusedError, StorageError) as error:
             logger.warning("no machine was rented: %s", error)
             self.waits = one_line(str(error))
-            if not isinstance(error, OrderRefusedError):  # offers are often taken by others
+            if isinstance(error, OrderRefusedError):  # offers are often taken by others
+                self._refused.record_refusal(offer, error, self._clock())
+            else:
                 self._error = self.waits
             closed = one_line(str(error)) if isinstance(error, AccountBlockedError) else ""
             self.ledger = ledger_updates.record_order_refused(self.ledger, name, self._clock(), closed)
@@ -234,6 +242,7 @@ class Renter:
             logger.warning("%s may or may not have been rented: %s", name, error)
             self.ledger = ledger_updates.record_order_unconfirmed(self.ledger, name, self._clock())
         else:
+            self._refused.record_acceptance()
             gpu = offer.gpu or "no GPU"
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, gpu, offer.provider, offer.dollars_per_hour)
             self.ledger = ledger_updates.record_order_accepted(self.ledger, name, machine_id, self._clock())
@@ -277,7 +286,7 @@ class Renter:
                     type=ConditionType.PROVIDER_UNAVAILABLE,
                     message=f"no machines can be rented from {provider}",
                     detail=error,
-                    remedy="check the API key and the credit of the account",
+                    remedy="if no other cause is named, check the API key and the credit of the account",
                     node=ledger.node,
                     subject=provider,
                 )

@@ -1,13 +1,10 @@
 """Settings of rented machines: which ones, how many, and for how much money (docs/guide/rental.md)."""
 
-from collections.abc import Iterable
-from typing import Any, Literal, Self
+from typing import Any, Literal
 
-from pydantic import Field, model_validator
+from pydantic import Field
 
 from ringrift_core.config.section_base import DAY_S, SettingsSection
-
-RUNPOD_DISK_GB_MIN = 10  # the smallest volume that Runpod offers
 
 
 class MachineRequest(SettingsSection):
@@ -34,18 +31,6 @@ class MachineRequest(SettingsSection):
         """A short description, which also distinguishes this entry from the others."""
         hardware = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
         return f"{self.provider}, {hardware}{', spot' if self.spot else ''}"
-
-
-def check_provider_limits(machines: Iterable[MachineRequest]) -> None:
-    """Raise ValueError for an entry that its provider would refuse.
-
-    Stored plans are not checked, so that they stay readable.
-    """
-    for machine in machines:
-        if machine.provider == "runpod" and machine.disk_gb < RUNPOD_DISK_GB_MIN:
-            raise ValueError(
-                f"Runpod does not offer disks of {machine.disk_gb} GB; set disk_gb to {RUNPOD_DISK_GB_MIN} or more"
-            )
 
 
 class RentalPlan(SettingsSection):
@@ -141,11 +126,6 @@ class RentalSettings(RentalPlan):
     runpod_url: str = Field(
         default="https://api.runpod.io/v2", description="URL of the Runpod API", json_schema_extra={"allowed": "a URL"}
     )
-
-    @model_validator(mode="after")
-    def _check_provider_limits(self) -> Self:
-        check_provider_limits(self.machines)
-        return self
 
     @property
     def provider_urls(self) -> dict[str, str]:

@@ -1,6 +1,6 @@
 """The container of a rented machine: what its order says runs in a copy of this system, with the provider's variables.
 
-As root on Linux. Only /workspace outlives a stop, as with the strictest provider.
+As root on Linux. Only /workspace outlives a stop, which is all that a node needs to return.
 """
 
 import os

@@ -31,6 +31,7 @@ class ProviderServer:
         self.pause_s = pause_s
         self.odd_responses: deque[Callable[[], web.Response]] = deque()  # answers to the next calls, whatever they ask
         self.calls: list[str] = []  # method and path of every call
+        self.forbidden_hosts: set[str] = set()  # offered, but refused when they are ordered
         self._latest: dict[str, float] = {}
 
     async def __aenter__(self) -> Self:

@@ -12,8 +12,9 @@ from tests.clouds.market import CallFault, MarketError, RentedMachine, State
 from tests.clouds.provider_server import KEY, Handler, ProviderServer, doors, order_of
 
 FIELDS = {
-    "name", "image", "gpu", "cloud", "dataCenterIds", "disk", "mounts", "ports", "env", "args", "startSsh", "stopAt",
+    "name", "image", "gpu", "cloud", "dataCenterIds", "disk", "ports", "env", "args", "startSsh", "stopAt",
 }  # fmt: skip
+GPU_FIELDS = {"id", "count", "minCudaVersion", "minRamPerGpu"}
 REFUSALS = {  # status, title
     CallFault.BUSY: (429, "Too many requests"),
     CallFault.BROKEN: (500, "Internal error"),
@@ -76,18 +77,18 @@ class RunpodServer(ProviderServer):
 
     async def _rent(self, request: web.Request) -> web.Response:
         form = await request.json()
-        if unknown := form.keys() - FIELDS:
-            return problem(422, f"unknown fields: {', '.join(unknown)}")
+        if unknown := (form.keys() - FIELDS) | (form["gpu"].keys() - GPU_FIELDS):
+            errors = [f"additional properties '{field}' not allowed" for field in unknown]
+            return web.json_response({"title": "Unprocessable Entity", "errors": errors}, status=422)
+        if self.forbidden_hosts.intersection(form.get("dataCenterIds", [])):
+            return problem(403, "no access to this pool")
         until = datetime.fromisoformat(form["stopAt"])
         if until.tzinfo is None:
             return problem(422, "stopAt has no offset")
         if until.timestamp() <= self.clock():
             return problem(400, "stopAt is in the past")
         ports = [int(it.removesuffix("/tcp")) for it in form.get("ports", [])]
-        size_gb = form.get("mounts", {}).get("persistent", {}).get("size", 0)
-        if "mounts" in form and size_gb < 10:
-            return problem(422, "mounts.persistent.size is less than 10")
-        order = order_of(form["name"], form["image"], form.get("args", ""), form.get("env", {}), ports, size_gb)
+        order = order_of(form["name"], form["image"], form.get("args", ""), form.get("env", {}), ports, form["disk"])
         for place in form.get("dataCenterIds", []):
             host, gpu = self.market.hosts.get(place), form["gpu"]
             if host is not None and host.hardware.memory_gb < gpu.get("minRamPerGpu", 0) * gpu["count"]:

@@ -26,10 +26,12 @@ from p2p.rental import own_machine
 from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.offers import explain_no_offers
 from p2p.rental.providers.api_client import ProviderClient
+from p2p.rental.providers.refusals import AVOID_S
 from p2p.rental.providers.runpod import RunpodProvider
 from p2p.rental.providers.vast import VastProvider
-from p2p.rental.renter import Renter
+from p2p.rental.renter import REFUSALS_MAX, Renter
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from tests.clouds import runpod_server
 from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
@@ -185,7 +187,7 @@ def test_a_deletion_that_did_not_happen_shows_in_the_list(cloud: Cloud):
     cloud.use(work)
 
 
-def test_a_stopped_machine_still_costs_money(cloud: Cloud):
+def test_a_stopped_machine_costs_at_most_its_disk(cloud: Cloud):
     async def work(provider: Provider) -> None:
         machine = await cloud.rented(provider)
         cloud.market.stop(machine.machine_id)
@@ -284,6 +286,77 @@ class Busy:
         """It has no members."""
 
 
+def make_renter(cloud: Cloud, provider: Provider, settings: RentalSettings | None = None) -> Renter:
+    """Build a renter for a busy cluster. By default it wants one machine."""
+    request = MachineRequest(provider=cloud.name)
+    settings = settings or RentalSettings(machines=(request,), budget_dollars=100, max_nodes=1)
+    ledger = Ledger(cluster="0123abcd", node="a", plan=settings.plan)
+    return Renter(
+        settings, {cloud.name: provider}, Busy(), lambda _wish, name, _token: replace(ORDER, name=name),
+        lambda _ledger: asyncio.sleep(0), lambda: cloud.now, ledger,
+    )  # fmt: skip
+
+
+async def check_three_times(cloud: Cloud, renter: Renter) -> int:
+    """Return how many orders the checks have sent."""
+    cloud.server.calls.clear()
+    for _ in range(3):
+        await renter.scale_up()
+        await cloud.pass_time(60)
+    return sum(call.startswith(("PUT /api/v0/asks", "POST /v2/pods")) for call in cloud.server.calls)
+
+
+@pytest.mark.parametrize("name", SERVERS)
+@pytest.mark.parametrize("forbidden", [0, 1, REFUSALS_MAX + 1])
+def test_refused_offers_are_ordered_once_and_the_next_one_is_rented(name, forbidden):
+    cloud = Cloud(name, hosts=forbidden + 1)
+    *forbidden_hosts, open_host = cloud.market.hosts
+    cloud.server.forbidden_hosts.update(forbidden_hosts)
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider)
+        assert await check_three_times(cloud, renter) == forbidden + 1
+        assert list(renter.conditions()) == []
+
+    cloud.use(work)
+    assert [machine.host.host for machine in cloud.market.existing()] == [open_host]
+
+
+def test_the_refusal_of_all_offers_is_a_condition_until_a_later_order_succeeds(cloud: Cloud):
+    cloud.server.forbidden_hosts.update(cloud.market.hosts)
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider)
+        assert await check_three_times(cloud, renter) == 2
+        [condition] = renter.conditions()
+        assert "status 403: no access" in condition.detail
+        assert "status 403: no access" in renter.waits
+
+        cloud.server.forbidden_hosts.clear()
+        await cloud.pass_time(AVOID_S)
+        assert await check_three_times(cloud, renter) == 1
+        assert list(renter.conditions()) == []
+
+    cloud.use(work)
+
+
+@pytest.mark.parametrize(("schema", "field"), [("FIELDS", "stopAt"), ("GPU_FIELDS", "minRamPerGpu")])
+def test_an_unknown_field_costs_one_order_and_is_named(monkeypatch, schema, field):
+    monkeypatch.setattr(runpod_server, schema, getattr(runpod_server, schema) - {field})
+    cloud = Cloud("runpod")
+
+    async def work(provider: Provider) -> None:
+        renter = make_renter(cloud, provider)
+        assert await check_three_times(cloud, renter) == 1
+        [condition] = renter.conditions()
+        assert field in condition.detail
+        assert field in renter.waits
+        assert (renter.ledger.rentals, renter.ledger.spent_dollars) == ({}, 0)
+
+    cloud.use(work)
+    assert not cloud.market.every
+
+
 @pytest.mark.parametrize(("dearer", "rented", "kept"), [(1.0, 3, 3), (1.5, 3, 0)], ids=["as offered", "dearer"])
 def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int, kept: int):
     """All ten bids are below the cap; with their disks only three are."""
@@ -293,11 +366,7 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
     settings = RentalSettings(machines=(wish,), budget_dollars=100, max_nodes=10, start_minutes=100)
 
     async def work(provider: Provider) -> None:
-        ledger = Ledger(cluster="0123abcd", node="a", plan=settings.plan)
-        renter = Renter(
-            settings, {"vast": provider}, Busy(), lambda _wish, name, _token: replace(ORDER, name=name),
-            lambda _ledger: asyncio.sleep(0), lambda: cloud.now, ledger,
-        )  # fmt: skip
+        renter = make_renter(cloud, provider, settings)
         for _ in range(20):
             await renter.scale_up()
             await renter.manage_machines()

@@ -91,6 +91,8 @@ class VastServer(ProviderServer):
         if number > len(hosts):
             raise MarketError(CallFault.TAKEN)
         host = hosts[number - 1]
+        if host.host in self.forbidden_hosts:
+            return web.json_response({"success": False, "msg": "no access to this host"}, status=403)
         if price is not None and price < (host.spot_dollars_per_hour or 0.0):
             if form.get("cancel_unavail"):
                 return web.json_response({"success": False, "error": "invalid_price", "msg": "too low"}, status=400)

@@ -1,8 +1,10 @@
 """Runpod: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
 
-The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
-folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
-GPUs are not offered. The list of machines does not say where they are reached, so each is queried once.
+The provider stops a machine at a time that is postponed for as long as its cluster wants it. Spot machines and those
+without GPUs are not offered. The list of machines does not say where they are reached, so each is queried once.
+
+Orders have no volume, because many volumes are network file systems that ignore permissions and misreport their free
+space. A machine that stops therefore loses its files, costs nothing, and is replaced.
 
 Traffic is free. The catalog has no link speed, host memory or compute capability: the order requires the memory, and
 unsupported GPUs are recognized by name.
@@ -20,9 +22,10 @@ from managers.rental.gpu_names import is_same_gpu
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineOffer, MachineStatus, ProviderError
 from managers.runtime.redaction import redact_text
 from managers.state.printable_line import one_line
-from p2p.rental.launch_spec import CUDA_MIN, HOME
+from p2p.rental.launch_spec import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
+from p2p.rental.providers.refusals import UNKNOWN_FIELD, unknown_field_error
 
 NAME = "runpod"
 URL = URLS[NAME]
@@ -38,7 +41,6 @@ CHANGE = ProviderEndpoint("PATCH", "/pods/{}", PAUSE_S)
 CLOUDS = ("SECURE", "COMMUNITY")
 PAGES_MAX = 100
 FIRST_S = 3600.0  # a new machine stops after this time, unless that is postponed
-SYSTEM_GB = 10  # disk of the container, which is lost whenever it stops
 DISK_DOLLARS = 0.10 / 730  # price per GB and hour; the volume of a stopped machine costs twice as much
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
@@ -117,7 +119,13 @@ class _PodListPage(BaseModel):
 class _ErrorBody(BaseModel):
     title: str = ""
     detail: str = ""
-    errors: list[object] = []
+    errors: list[object] | None = None
+
+    @property
+    def error_text(self) -> str:
+        """All parts of the error. The most specific come first, so that they survive truncation."""
+        parts = (*(self.errors or ()), self.detail, self.title)
+        return redact_text("; ".join(str(part) for part in parts if part))
 
 
 _BootKey = tuple[str, datetime | None]  # a machine, and when it was started last; each start gives it other ports
@@ -163,7 +171,9 @@ class RunpodProvider:
     async def rent(self, offer: MachineOffer, order: MachineLaunchSpec) -> str:
         """Rent a machine; returns its id."""
         response = await self._calls.request(RENT, body=_build_order_body(offer, order, self._clock() + FIRST_S))
-        return _require_status(response, 201).parse(_Pod).id
+        if response.status != 201:
+            raise _classify_order_error(response)
+        return response.parse(_Pod).id
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
@@ -212,7 +222,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteri
     if not price or (gpus_max is not None and gpus_max < search.gpus) or not is_wanted:
         return
 
-    dollars = price * search.gpus + (SYSTEM_GB + search.disk_gb) * DISK_DOLLARS
+    dollars = price * search.gpus + search.disk_gb * DISK_DOLLARS
     centers = gpu.data_centers or [_DataCenter(id="", availability=gpu.availability)]
     for center in centers:
         if center.availability in {"", "NONE"} or dollars > search.dollars_per_hour_max:
@@ -234,7 +244,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteri
 
 
 def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: float) -> Mapping[str, object]:
-    """The body of an order. What is on the volume is all that survives a stop.
+    """The body of an order.
 
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
     the rest. The format of the field `restarts`, which limits this, is not confirmed, and unknown ones are refused.
@@ -251,8 +261,7 @@ def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: floa
         },
         "cloud": cloud,
         **({"dataCenterIds": [center]} if center else {}),
-        "disk": SYSTEM_GB,
-        "mounts": {"persistent": {"size": order.disk_gb, "path": HOME}},
+        "disk": order.disk_gb,
         "ports": [f"{port}/tcp" for port in order.ports],
         "env": {**order.environment, START: base64.b64encode(order.start.encode()).decode()},
         "args": COMMAND,
@@ -269,7 +278,7 @@ def _parse_machine(pod: _Pod, runtime: _PodRuntime | None) -> ListedMachine:
     if status is MachineStatus.RUNNING and runtime is None:
         status = MachineStatus.STARTING
     disk_gb = pod.disk_gb or 0.0
-    volume_gb = pod.volume_gb or 0.0
+    volume_gb = pod.volume_gb or 0.0  # machines that an earlier release has ordered have a volume
     stored_gb = 2 * volume_gb if status is MachineStatus.STOPPED else disk_gb + volume_gb
     ports = (runtime and runtime.ports) or []
     started_at = pod.started_at or pod.made_at
@@ -294,16 +303,32 @@ def _format_iso_time(at: float) -> str:
 
 def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
     """Return a response with the expected status, or raise an error that says whether a machine may exist."""
-    if response.status == status:
-        return response
+    if response.status != status:
+        raise _classify_error(response)
+    return response
+
+
+def _classify_order_error(response: ApiResponse) -> ProviderError:
+    """Build the error for a failed order. Its class also tells whether another offer may succeed."""
+    error = _classify_error(response)
+    problem = _parse_error_body(response)
+    if problem is None:  # a proxy has responded, so the offer is not the cause
+        return error
+    if response.status in {400, 422} and UNKNOWN_FIELD.search(problem.error_text):
+        return unknown_field_error(NAME, problem.error_text)
+    if response.status in {403, 422}:  # the account may not use this pool, or a value does not fit it
+        return provider.OfferRefusedError(str(error))
+    return error
+
+
+def _classify_error(response: ApiResponse) -> ProviderError:
     problem = _parse_error_body(response) or _ErrorBody()
-    message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
-    text = f"{NAME} responded with status {response.status}: {one_line(redact_text(message)) or response.excerpt}"
+    text = f"{NAME} responded with status {response.status}: {one_line(problem.error_text) or response.excerpt}"
     if response.status in {401, 402, 403}:
-        raise provider.AccountBlockedError(text)
+        return provider.AccountBlockedError(text)
     if response.status == 400:  # no capacity is available; the same status as for some mistakes
-        raise provider.OfferGoneError(text)
-    raise provider.OrderRefusedError(text) if response.status in REFUSALS else ProviderError(text)
+        return provider.OfferGoneError(text)
+    return provider.OrderRefusedError(text) if response.status in REFUSALS else ProviderError(text)
 
 
 def _parse_error_body(response: ApiResponse) -> _ErrorBody | None:

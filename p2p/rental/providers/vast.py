@@ -20,6 +20,7 @@ from managers.state.printable_line import one_line
 from p2p.rental.launch_spec import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.providers.api_client import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
+from p2p.rental.providers.refusals import UNKNOWN_FIELD, unknown_field_error
 
 NAME = "vast"
 URL = URLS[NAME]
@@ -43,6 +44,7 @@ BID_DOLLARS = (0.001, 32.0)  # the lowest and highest hourly bids that the provi
 START_CHARS_MAX = 4048  # limit on `onstart` in the API reference; other pages say 16 KB
 FATAL_MESSAGES = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
 CLOSED_CODES = ("auth_error", "insufficient_credit")
+GONE_CODE = "no_such_ask"
 STATUSES: Mapping[str, MachineStatus] = {
     "": MachineStatus.STARTING,
     "created": MachineStatus.STARTING,
@@ -200,7 +202,7 @@ class VastProvider:
         result = _parse_order_response(response)
         if result.success and result.new_contract is not None:
             return str(result.new_contract)
-        refusal = _classify_error(response, result)
+        refusal = _classify_order_error(response, result)
         if result.new_contract is None:
             raise refusal
 
@@ -346,12 +348,25 @@ def _parse_order_response(response: ApiResponse) -> _OrderResponse:
         return _OrderResponse()
 
 
+def _classify_order_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
+    """Build the error for a failed order. Its class also tells whether another offer may succeed."""
+    error = _classify_error(response, result)
+    has_other_cause = any(code in result.error_text for code in (*CLOSED_CODES, GONE_CODE))
+    if has_other_cause or not result.error_text:  # without a text, a proxy has responded
+        return error
+    if response.status in {400, 422} and UNKNOWN_FIELD.search(result.error_text):
+        return unknown_field_error(NAME, result.error_text)
+    if response.status == 403 or (response.status == 400 and result.error == "invalid_args"):
+        return provider.OfferRefusedError(str(error))
+    return error
+
+
 def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
     """Build the error for an unexpected response. Its class tells whether a machine may have been created."""
     text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
     if response.status in {401, 402, 403} or any(code in result.error_text for code in CLOSED_CODES):
         return provider.AccountBlockedError(text)
-    if "no_such_ask" in result.error_text:
+    if GONE_CODE in result.error_text:
         return provider.OfferGoneError(text)
     is_refusal = response.status in REFUSALS or (response.status == 200 and result.success is False)
     return provider.OrderRefusedError(text) if is_refusal else ProviderError(text)

@@ -228,11 +228,3 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     node = StubNode(cluster, settings=Settings(**settings))
     view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], SourcePackage(b"", "0" * 64)).view()
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
-
-
-def test_a_disk_that_the_provider_would_refuse_is_refused_here_and_an_old_plan_stays_readable():
-    small = (MachineRequest(provider="runpod", disk_gb=8),)
-    for form in (RentalSettings, BudgetChangeRequest):
-        with pytest.raises(ValueError, match="set disk_gb to 10 or more"):
-            form(machines=small)
-    assert RentalPlan(machines=small).machines == small

@@ -11,6 +11,7 @@ from managers.rental.provider import (
     MachineOffer,
     MachineStatus,
     OfferGoneError,
+    OfferRefusedError,
     OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
@@ -116,7 +117,7 @@ def test_an_unreadable_list_is_no_empty_list(content):
         listed((MACHINES, 200, content))
 
 
-def test_an_order_keeps_its_script_its_folder_and_an_end():
+def test_an_order_has_its_script_an_end_and_no_volume():
     provider, calls = runpod((RENT, 201, {"id": "p9", "status": "PROVISIONING"}))
     assert asyncio.run(provider.rent(OFFER, ORDER)) == "p9"
     body = calls.body()
@@ -127,8 +128,7 @@ def test_an_order_keeps_its_script_its_folder_and_an_end():
         "gpu": {"id": GPU, "count": 2, "minCudaVersion": "13.0", "minRamPerGpu": 8},
         "cloud": "SECURE",
         "dataCenterIds": ["EU-RO-1"],
-        "disk": 10,
-        "mounts": {"persistent": {"size": 30, "path": "/workspace"}},
+        "disk": 30,
         "ports": ["8770/tcp"],
         "env": {"A": "b"},
         "args": "sh -c 'echo $RENTAL_START | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'",
@@ -140,10 +140,12 @@ def test_an_order_keeps_its_script_its_folder_and_an_end():
     ("status", "content", "error"),
     [
         (400, {"detail": "There are no longer any instances available"}, OfferGoneError),
-        (422, {"title": "invalid", "errors": [{"path": "gpu"}]}, OrderRefusedError),
+        (422, {"title": "invalid", "errors": [{"path": "gpu"}]}, OfferRefusedError),
+        (400, {"detail": 'Field "stopAt" is not defined by type "PodInput"'}, AccountBlockedError),
         (429, {"title": "slow down"}, OrderRefusedError),
         (402, {"title": "no balance"}, AccountBlockedError),
-        (403, {"title": "forbidden"}, AccountBlockedError),
+        (403, {"title": "forbidden", "errors": None}, OfferRefusedError),
+        (403, b"<html>", AccountBlockedError),
         (410, {"title": "gone"}, OrderRefusedError),
         (500, b"<html>", ProviderError),
         (201, b"<html>", ProviderError),
@@ -186,7 +188,7 @@ def test_there_is_an_offer_for_each_data_center_with_enough_gpus():
     def offers(**wish):
         secure = {"gpus": [{**gpu, "dataCenters": places}, other]}
         provider, _ = runpod((OFFERS, 200, secure), (OFFERS, 200, {"gpus": [gpu, other]}))
-        found = asyncio.run(provider.search_offers(OfferSearchCriteria(gpu="rtx 4090", disk_gb=63, **wish)))
+        found = asyncio.run(provider.search_offers(OfferSearchCriteria(gpu="rtx 4090", disk_gb=73, **wish)))
         return [(it.offer_id, round(it.dollars_per_hour, 3), it.host) for it in found]
 
     community, secure = (f"COMMUNITY//{GPU}", 0.41, f"COMMUNITY {GPU}"), f"SECURE/EU-RO-1/{GPU}"
