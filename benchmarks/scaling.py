@@ -1,11 +1,10 @@
-"""Rates the nets of several runs of `benchmarks.learn`, and fits the scaling law that the simulated clusters use.
+"""Rates the nets of several runs of `benchmarks.learn`.
 
     python -m benchmarks.learn small --core-minutes 32 --set node.cores=1 --set training.size=2x32
     python -m benchmarks.learn deep --core-minutes 32 --set node.cores=1 --set selfplay.sims=64
     python -m benchmarks.scaling small deep ... > docs/learning/hex8_2p-scaling.json
 
-A run is rated each time its CPU time has doubled, and at its end. Only runs with the default simulations are fitted.
-The bundled expert is fitted too, because no affordable run comes near the limit of its size.
+A run is rated each time its CPU time has doubled, and at its end. The bundled expert is rated too.
 """
 
 import argparse
@@ -13,12 +12,11 @@ import json
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from math import floor, log2
 from pathlib import Path
 
 from benchmarks.learn import SIMS, LearningRun, net_at, played
-from benchmarks.scaling_law import GAME, RatedNet, fit_law
 from managers.deciders.learning.pacing import SIMS_MIN
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import Z
@@ -29,6 +27,19 @@ from ringrift_core.players.names import EXPERT_V1, expert_net_path
 
 OPPONENT = f"{EXPERT_V1}:8"  # cheap, and in the middle of the nets that a few core-hours make
 FIRST_CORE_MINUTES = 8
+GAME = "hex8_2p"
+
+
+@dataclass(frozen=True, slots=True)
+class RatedNet:
+    """The net of a run after some CPU time."""
+
+    size: str
+    sims: int  # simulations of the run's selfplay
+    core_minutes: float | None  # None for the bundled expert
+    samples: int
+    elo: float
+    elo_error: float  # standard error of its match
 
 
 def find_marks(run: LearningRun) -> dict[str, float]:
@@ -58,21 +69,18 @@ def main() -> None:
     options = parser.parse_args()
     runs = [LearningRun(folder) for folder in options.folders]
     if any(run.start["game"] != GAME for run in runs):
-        parser.error(f"the law is fitted to runs of {GAME}")
+        parser.error(f"all runs must be of {GAME}")
     matches: list[tuple[LearningRun, Path, float | None]] = [
         (run, Path(run.net(net)), mark) for run in runs for net, mark in find_marks(run).items()
     ]
     matches.append((runs[0], expert_net_path(ConfigKey.parse(GAME)), None))
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         nets = list(pool.map(lambda match: rate_net(match[0], match[1], match[2], options.games), matches))
-    law, errors = fit_law([net for net in nets if net.sims == SIMS_MIN])
     report = {
         "cpu": cpu_name(),
         "games_per_match": options.games,
         "elo_zero": OPPONENT,
-        "law": asdict(law),
-        "standard_errors": asdict(errors),
-        "nets": [{**asdict(net), "fitted_elo": round(law.elo(net.size, net.samples))} for net in nets],
+        "nets": [asdict(net) for net in nets],
     }
     sys.stdout.write(json.dumps(report, indent=1) + "\n")
 

@@ -1,4 +1,4 @@
-"""A simulated night: an owner with 4 cores and 50/20 Mbit/s rents one-GPU machines, with default settings.
+"""A simulated night: an owner with 4 cores and 50/20 Mbit/s rents one-GPU machines, with `follow_gains` off.
 
 python -m tests.sim.night MACHINES [--hours 10] [--seed 1] [--games 12] [--size huge] [--gpus 8] [--diloco]
     [--faults] [--details]
@@ -26,11 +26,11 @@ from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings
 from tests.sim.cluster.duties import SimulatedDuties
 from tests.sim.cluster.fleet import NODES, SimulatedFleet, kill
+from tests.sim.cluster.learning_curves import CURVES
 from tests.sim.cluster.machine_speeds import SMALL, GpuMachines
 from tests.sim.cluster.night_figures import describe, list_figures
 from tests.sim.cluster.resources import DiskSpace, InternetLink
 from tests.sim.cluster.simulator import ClusterSim, SimPlan
-from tests.sim.cluster.sized_strengths import LAWS
 from tests.sim.cluster.verification import FAULTS
 
 DOLLARS_PER_HOUR, CENT_PER_GB = 0.40, TrafficPrice(download=0.01, upload=0.01)
@@ -61,7 +61,7 @@ class Scenario:
     size: str = "auto"  # of the nets
     gpus: int = 1  # of each machine
     diloco: bool = False
-    law: str = "steep"  # so that nets grow
+    curve: str = "endless"
 
 
 @dataclass(slots=True)
@@ -80,7 +80,7 @@ ALL = [
     for machines, games, faults in ((10, 1, False), (24, 12, False), (100, 1, False), (100, 1, True), (1000, 1, False))
     for seed in (1, 2, 3)
 ]
-ALL += [Scenario(100, size="huge"), Scenario(10, law="fitted"), Scenario(100, law="fitted")]
+ALL += [Scenario(100, size="huge")]
 
 
 def build_fleet(scenario: Scenario) -> SimulatedFleet:
@@ -93,6 +93,7 @@ def build_fleet(scenario: Scenario) -> SimulatedFleet:
                 provider="vast", spot=scenario.faults, gpus=scenario.gpus, max_dollars_per_hour=scenario.gpus
             ),
         ),
+        follow_gains=False,
         max_nodes=scenario.machines,
         max_dollars_per_hour=scenario.machines * scenario.gpus,
         budget_dollars=BUDGET_FACTOR * price * scenario.machines * scenario.hours,
@@ -101,7 +102,7 @@ def build_fleet(scenario: Scenario) -> SimulatedFleet:
     coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
     plan = SimPlan(
         scenario.seed, Settings(games=tuple(games), rental=rental, training=training),
-        {"owner": OWNER_CORES}, machines=GpuMachines(1, law=LAWS[scenario.law]),
+        {"owner": OWNER_CORES}, machines=GpuMachines(1, curve=CURVES[scenario.curve]),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip
@@ -174,7 +175,7 @@ def main() -> int:
     parser.add_argument("--games", type=int, default=1)
     parser.add_argument("--size", default="auto")
     parser.add_argument("--gpus", type=int, default=1)
-    parser.add_argument("--law", choices=LAWS, default="steep")
+    parser.add_argument("--curve", choices=CURVES, default="endless")
     for flag in ("--diloco", "--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")

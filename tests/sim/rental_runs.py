@@ -52,6 +52,7 @@ def settings_of(rng: random.Random) -> RentalSettings:
     return RentalSettings(
         source="http://127.0.0.1/source.tar",
         machines=(MachineRequest(provider="vast"), MachineRequest(provider="vast", spot=True)),
+        follow_gains=False,
         max_nodes=rng.choice((1, 3, 12)),
         max_dollars_per_hour=rng.choice((0.5, 2.0, 10.0)),
         budget_dollars=rng.choice((0.3, 2.0, 8.0)),

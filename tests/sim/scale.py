@@ -1,6 +1,6 @@
 """A simulated loop with all settings left to it, on a laptop or on many GPUs.
 
-`python -m tests.sim.scale GPUS HOURS [--size nano] [--machines 1] [--diloco] [--lan-gbit 10] [--law steep]` prints
+`python -m tests.sim.scale GPUS HOURS [--size nano] [--machines 1] [--diloco] [--lan-gbit 10]` prints
 as JSON the figures of its last hour. With `--lan-gbit` all machines are in a trusted network of that speed.
 """
 
@@ -12,7 +12,6 @@ from itertools import pairwise
 from ringrift_core.config.schema import Settings
 from tests.sim.cluster.machine_speeds import CpuMachines, GpuMachines
 from tests.sim.cluster.simulator import ClusterSim, SimPlan
-from tests.sim.cluster.sized_strengths import EXPERT_ELO, LAWS
 
 GAME = "hex8_2p"
 HOUR_S = 3600.0
@@ -22,7 +21,6 @@ BEGIN_S = 15.0  # of a selfplay job, in which its core waits
 
 def plan_of(
     count: int, size: str = "auto", sharing: int | str = "auto", *, diloco: bool = False, lan_gbit: float = 0,
-    law: str = "fitted",
 ) -> SimPlan:  # fmt: skip
     """A laptop for 0 GPUs; ten nodes stand for larger clusters than that, because the deciders see only sums."""
     training = {
@@ -33,11 +31,11 @@ def plan_of(
     }
     settings = Settings.model_validate({"games": (GAME,), "training": training})
     if not count:
-        return SimPlan(1, settings, {"a": 2}, machines=CpuMachines(law=LAWS[law]))
+        return SimPlan(1, settings, {"a": 2}, machines=CpuMachines())
     nodes, cores = [f"n{number}" for number in range(min(count, 10))], 16 if count == 1 else 8
     each = count // len(nodes)
     gpus = dict.fromkeys(nodes, each)  # no batch fills more than eight of them
-    machines = GpuMachines(each / cores, law=LAWS[law])
+    machines = GpuMachines(each / cores)
     return SimPlan(1, settings, dict.fromkeys(nodes, cores), gpus=gpus, machines=machines, lan_mbit=1000 * lan_gbit)
 
 
@@ -54,7 +52,6 @@ class LastHourStats:
     commands_per_s: float
     simulations: int
     size: str
-    elo: float  # hidden strength of the current net
 
 
 def last_hour(sim: ClusterSim, count: int) -> LastHourStats:
@@ -79,7 +76,6 @@ def last_hour(sim: ClusterSim, count: int) -> LastHourStats:
         commands_per_s=round((len(sim.history) - commands) / HOUR_S, 2),
         simulations=max(getattr(job.task, "sims", 0) for job in jobs.active.values()),
         size=sim.world.size[learner.player or ""],
-        elo=round(sim.world.elo[learner.player or ""] - EXPERT_ELO),
     )
 
 
@@ -92,12 +88,9 @@ def main() -> None:
     parser.add_argument("--machines", type=int)
     parser.add_argument("--diloco", action="store_true")
     parser.add_argument("--lan-gbit", type=float, default=0)
-    parser.add_argument("--law", choices=LAWS, default="fitted")
     asked = parser.parse_args()
     sharing = asked.machines or "auto"
-    sim = ClusterSim(
-        plan_of(asked.gpus, asked.size, sharing, diloco=asked.diloco, lan_gbit=asked.lan_gbit, law=asked.law)
-    )
+    sim = ClusterSim(plan_of(asked.gpus, asked.size, sharing, diloco=asked.diloco, lan_gbit=asked.lan_gbit))
     sim.run((asked.hours - 1) * HOUR_S)
     print(json.dumps(asdict(last_hour(sim, asked.gpus))))
 

@@ -36,21 +36,18 @@ from managers.state.records.tasks import (
     CanaryTask,
     GauntletTask,
     JobOutcome,
-    RivalTrainingOutcome,
-    RivalTrainingTask,
     TrainingOutcome,
     TrainingTask,
-    is_child_task,
     required_nets,
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
 from tests.sim.cluster.gpu_sharing import GpuSharing
-from tests.sim.cluster.machine_speeds import UniformMachines, mean_sims
+from tests.sim.cluster.machine_speeds import MATCH_SEARCH, UniformMachines, Workload, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
 from tests.sim.cluster.selfplay import SelfplayOutput
 from tests.sim.cluster.shards import Shard
-from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train, train_rival
+from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train
 from tests.support.builders.cluster_state import origin_from_name
 
 if TYPE_CHECKING:
@@ -247,9 +244,9 @@ class FakeNode:
             attempt.run = start_run(self, job)
             self.volume.add(attempt.run.folder_bytes)
             ready_t = max(ready_t, attempt.run.ready_t)
-        elif is_child_task(job.task):
+        elif job.kind == "helper":
             _, ready_t = sim.shards.fetch_replay_window(job.task.training, self)
-            ready_t = max(ready_t, sim.t + HELPER_BEGIN_S * (job.kind == "helper"))
+            ready_t = max(ready_t, sim.t + HELPER_BEGIN_S)
         self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
 
     def _start(self, attempt: JobAttempt) -> None:
@@ -269,8 +266,6 @@ class FakeNode:
             self._later(attempt, settings.jobs.hang_seconds, lambda: self._failed(attempt, "no report"))
         elif attempt.run:
             self._advance(attempt, train(self, attempt))
-        elif job.kind == "rival":
-            self._advance(attempt, train_rival(self, attempt))
         elif job.kind == "helper":
             claim_gpus(self, attempt, job.task.training, is_ddp=job.task.engine == "ddp")
         elif job.kind != "selfplay" and self.machines.model:
@@ -284,18 +279,19 @@ class FakeNode:
     def _play_matches(self, attempt: JobAttempt) -> Iterator[float]:
         """A gauntlet or a shadow tournament on a GPU; yields the seconds that pass."""
         task = attempt.job.task
-        size, attempt.outcome = self.sim.world.net_size(required_nets(task)[0]), self._outcome(attempt.job)
+        work = Workload(task.game, self.sim.world.net_size(required_nets(task)[0]), MATCH_SEARCH)
+        attempt.outcome = self._outcome(attempt.job)
         yield self.machines.start_s
         if isinstance(task, RatingTask):
-            yield from self.sharing.play_match(attempt, attempt.outcome.games, size)
+            yield from self.sharing.play_match(attempt, attempt.outcome.games, work)
             return
         if isinstance(task, CanaryTask):
-            yield from self.sharing.play_match(attempt, task.games * len(task.opponents), size)
+            yield from self.sharing.play_match(attempt, task.games * len(task.opponents), work)
             return
         if task.champion is not None:
-            yield from self.sharing.play_match(attempt, task.form.qualify_games, size)
+            yield from self.sharing.play_match(attempt, task.form.qualify_games, work)
             self._qualified(attempt)
-        yield from self.sharing.play_match(attempt, sum(matchup.games for matchup in attempt.outcome.rows), size)
+        yield from self.sharing.play_match(attempt, sum(matchup.games for matchup in attempt.outcome.rows), work)
 
     def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
@@ -366,19 +362,17 @@ class FakeNode:
         match job.task:
             case TrainingTask() as task:
                 parent = self.sim.state.learner(job.game).nets.get(task.parent or "")
+                net = world.trained(task)
                 return TrainingOutcome(
-                    candidate=world.trained(task, job.node),
-                    size_bytes=world.size_bytes(world.trained(task, job.node), job.game),
-                    arch=world.net_size(world.trained(task, job.node)),
+                    candidate=net,
+                    size_bytes=world.size_bytes(net, job.game),
+                    arch=world.net_size(net),
                     version=1 if parent is None else parent.version + 1,
                     steps=task.steps,
                     samples_total=task.steps * task.batch + (0 if parent is None else parent.samples_total),
                     rows=task.rows_made,
                     evaluations=0,
                 )
-            case RivalTrainingTask() as task:
-                world.train_rival(task.training, self.name)
-                return RivalTrainingOutcome(steps=task.training.steps)
             case GauntletTask() as task:
                 return world.gauntlet(task)
             case RatingTask() as task:
@@ -423,11 +417,12 @@ class FakeNode:
 
     def _set_net(self, attempt: JobAttempt, net: str) -> None:
         task, cores = attempt.job.task, attempt.job.cores
-        sims, size = mean_sims(task), self.sim.world.net_size(net)
-        per_core = self.machines.games_per_s(sims, size)
+        sims = mean_sims(task)
+        work = Workload(task.game, self.sim.world.net_size(net), task.search_version)
+        per_core = self.machines.games_per_s(sims, work)
         attempt.net, attempt.games_per_s, self._report = net, cores * per_core, None
         attempt.rows_per_game = self.machines.rows_per_game(task)
-        attempt.slots = cores * self.machines.games_in_play(sims, size) if uses_gpu(task) else 0.0
+        attempt.slots = cores * self.machines.games_in_play(sims, work) if uses_gpu(task) else 0.0
         self.disk[task.game].sims = sims
 
     def catch_up(self) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from ringrift_core.jobs.runtime.gpu_priority import REST_RATIO
 from ringrift_core.jobs.runtime.selfplay_quota import SPEED_TARGET
+from tests.sim.cluster.machine_speeds import Workload
 
 if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode, JobAttempt
@@ -55,12 +56,14 @@ class GpuSharing:
         self._shares.pop(attempt, None)
         self._matches.pop(attempt, None)
 
-    def play_match(self, attempt: "JobAttempt", games: int, size: str) -> Iterator[float]:
+    def play_match(self, attempt: "JobAttempt", games: int, work: Workload) -> Iterator[float]:
         """Yields the seconds that pass."""
         self._node.catch_up()
-        self._matches[attempt] = self._node.machines.match_share(size)
-        gpu_s = self._node.machines.match_s(games, size)
+        self._matches[attempt] = self._node.machines.match_share(work)
+        gpu_s = self._node.machines.match_s(games, work)
         while gpu_s > 0:
-            share = MATCH_SHARE / len(self._matches) if self._is_full else self._matches[attempt]
+            share = self._matches[attempt]
+            if self._is_full:
+                share = min(share, MATCH_SHARE / len(self._matches))
             yield min(SLICE_S, gpu_s / share)
             gpu_s -= SLICE_S * share

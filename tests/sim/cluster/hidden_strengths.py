@@ -45,7 +45,6 @@ class HiddenStrengths:
         self._seed = seed
         self.elo: dict[str, float] = {RANDOM: 500.0, HEURISTIC: 1200.0, UNIFORM_DIGEST: 1000.0}
         self.size: dict[str, str] = {}  # by net
-        self.worth: dict[tuple, float] = {}  # of the samples of a run, by seed and size
         self.results: dict[str, GauntletResult] = {}  # by stem
 
     def _rng(self, *keys: int) -> np.random.Generator:
@@ -63,11 +62,8 @@ class HiddenStrengths:
         """The name of the net that a training makes."""
         return hashlib.sha256(f"{self._seed}/{task.game}/{task.parent}/{task.seed}".encode()).hexdigest()
 
-    def train_rival(self, task: TrainingTask, node: str) -> None:
-        """A run beside the loop has ended; sizes make no difference in this world."""
-
-    def trained(self, task: TrainingTask, node: str | None = None) -> str:
-        """The net that a training on a node makes."""
+    def trained(self, task: TrainingTask) -> str:
+        """The net that a training makes."""
         name = self.name_of(task)
         rng = self._rng(task.seed)
         if task.parent is None:

@@ -3,28 +3,50 @@
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import count
+from math import perm
+from typing import NamedTuple
 
 import numpy as np
 
-from benchmarks.scaling_law import ScalingLaw
 from managers.jobs.gpu.memory_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
-from ringrift_core.evaluation.matches.size_comparison import SHORT_GAMES, SHORT_SIMS
-from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN
 from tests.fake_gpu import cost_model
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
-from tests.sim.cluster.sized_strengths import FITTED, SizedStrengths
+from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, LearningCurve
 
-JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
-BOARD, FULL_BATCH = "hex8", 1024
+POSITIONS_PER_SIM = 756 / 16 / 60  # the share of simulations that evaluate a position, measured on hex8_2p
+DECISIONS = {"hex8": (60, 60, 60), "square8": (60, 60, 60), "square19": (234, 234, 234), "hexagonal": (381, 381, 381)}
+SEARCH_COSTS = {1: 1.0, 2: 69 / 8}  # CPU time per position by search version, relative to `cost_model.SEARCH_S`
+MATCH_SEARCH = 2
+FULL_BATCH = 1024
 CPU_POSITIONS_PER_S, CPU_SAMPLES_PER_S = 4_400, 2_500  # with the smallest net
 CPU_SEARCH_COST = 0.3  # in evaluations by the smallest net
 SAMPLE_CPU_S = 16e-6  # in which a rank without loaders prepares a sample
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0), "rating": (30.0, 60.0)}
+
+
+class Workload(NamedTuple):
+    """What decides the cost of a position."""
+
+    game: str
+    size: str
+    search: int = 1
+
+    @property
+    def board(self) -> str:
+        return self.game.partition("_")[0]
+
+    @property
+    def search_s(self) -> float:
+        """The time that a core spends on the search for each evaluated position."""
+        return SEARCH_COSTS[self.search] * cost_model.SEARCH_S[self.board]
+
+    def positions_per_game(self, sims: float) -> float:
+        return decisions_per_game(self.game) * POSITIONS_PER_SIM * max(1.0, sims)
 
 
 class UniformMachines:
@@ -37,11 +59,11 @@ class UniformMachines:
         """The nets of the world that they are in."""
         return HiddenStrengths(seed)
 
-    def games_per_s(self, _sims: float, _size: str) -> float:
+    def games_per_s(self, _sims: float, _work: Workload) -> float:
         """Of a core, with its share of the GPUs."""
         return 1.0
 
-    def games_in_play(self, _sims: float, _size: str) -> float:
+    def games_in_play(self, _sims: float, _work: Workload) -> float:
         """Per core; 0: games take no time."""
         return 0.0
 
@@ -53,58 +75,42 @@ class UniformMachines:
         """How long a job takes that ends by itself, without its training steps."""
         return float(rng.uniform(*JOB_S[task.kind]))
 
-    def step_s(self, _size: str, _samples: float) -> float:
+    def step_s(self, _work: Workload, _samples: float) -> float:
         """Of a training step on one device."""
-        return 0.0
-
-    def contest_s(self, _smaller: str, _larger: str) -> float:
-        """How long the matches of a contest take."""
         return 0.0
 
 
 @dataclass(frozen=True)
 class CpuMachines(UniformMachines):
-    """CPU machines that learn hex8, as measured on two cores.
+    """CPU machines, as measured on two cores with hex8_2p.
 
-    A game has 60 decisions with a full search each, which evaluate 756 positions with 16 simulations. A training run
-    takes ten seconds to begin and end, and checks what it learns from first.
+    A training run takes ten seconds to begin and end, and first checks what it learns from.
     """
 
-    law: ScalingLaw = field(default=FITTED, kw_only=True)
+    curve: LearningCurve = field(default=CURVES["endless"], kw_only=True)
     start_s = 15.0
 
     def world(self, seed: int) -> HiddenStrengths:
-        return SizedStrengths(seed, self.position_s, self.law)
+        return CurveStrengths(seed, self.curve)
 
-    def position_s(self, size: str) -> float:
-        """The time that a device needs for a position, by which a contest compares two sizes."""
-        return _cpu_cost(size) / CPU_POSITIONS_PER_S
+    def position_s(self, work: Workload) -> float:
+        """The time that a device needs for a position."""
+        return _cpu_cost(work) / CPU_POSITIONS_PER_S
 
-    def games_per_s(self, sims: float, size: str) -> float:
-        return 1 / (JUDGED_PER_SIM * max(1.0, sims) * self.position_s(size))
+    def games_per_s(self, sims: float, work: Workload) -> float:
+        return 1 / (work.positions_per_game(sims) * self.position_s(work))
 
     def rows_per_game(self, task: SelfplayTask) -> float:
         """Only full searches are learned from."""
-        return 60 * resolve_playout_cap(task.sims, task.cheap_sims, task.full_share)[1]
+        return decisions_per_game(task.game) * resolve_playout_cap(task.sims, task.cheap_sims, task.full_share)[1]
 
     def job_s(self, task: Task, rng: np.random.Generator) -> float:
         if not isinstance(task, TrainingTask):
             return super().job_s(task, rng)
         return 10 + 2.5e-6 * max(250_000, task.steps * task.batch)
 
-    def step_s(self, size: str, samples: float) -> float:
-        return samples * _cpu_cost(size) / CPU_SAMPLES_PER_S
-
-    def contest_s(self, smaller: str, larger: str) -> float:
-        """At equal time both sides cost as much as the larger net; a match ends after half its games on average."""
-        smaller_s, larger_s = self._lone_position_s(smaller), self._lone_position_s(larger)
-        return JUDGED_PER_SIM * (
-            MATCH_GAMES_MAX / 2 * NET_SIMS * larger_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2
-        )
-
-    def _lone_position_s(self, size: str) -> float:
-        """For a process that has its device to itself; a sample costs as much as three positions."""
-        return self.step_s(size, 1) / 3
+    def step_s(self, work: Workload, samples: float) -> float:
+        return samples * _cpu_cost(work) / CPU_SAMPLES_PER_S
 
 
 @dataclass(frozen=True)
@@ -115,49 +121,61 @@ class GpuMachines(CpuMachines):
     slots: int = 0  # games that a process plays at a time, at most; 0: games take no time
     model: str = "NVIDIA GeForce RTX 4090"
 
-    def position_s(self, size: str) -> float:
-        return cost_model.batch_s(self.model, BOARD, size, FULL_BATCH) / FULL_BATCH
+    def position_s(self, work: Workload) -> float:
+        return cost_model.batch_s(self.model, work.board, work.size, FULL_BATCH) / FULL_BATCH
 
-    def games_per_s(self, sims: float, size: str) -> float:
-        load = _gpu_load(self.model, size, _processes(self.model, size))
-        return self.gpus_per_core * load * super().games_per_s(sims, size)
+    def games_per_s(self, sims: float, work: Workload) -> float:
+        load = _gpu_load(self.model, work, _processes(self.model, work))
+        return self.gpus_per_core * load * super().games_per_s(sims, work)
 
-    def games_in_play(self, sims: float, size: str) -> float:
-        processes = self.gpus_per_core * _processes(self.model, size)
-        return processes * min(self.slots, max(GAMES_MIN, GAME_S * self.games_per_s(sims, size) / processes))
+    def games_in_play(self, sims: float, work: Workload) -> float:
+        processes = self.gpus_per_core * _processes(self.model, work)
+        return processes * min(self.slots, max(GAMES_MIN, GAME_S * self.games_per_s(sims, work) / processes))
 
-    def step_s(self, size: str, samples: float) -> float:
-        return max(cost_model.step_s(self.model, BOARD, size, samples), samples * SAMPLE_CPU_S)
+    def step_s(self, work: Workload, samples: float) -> float:
+        return max(cost_model.step_s(self.model, work.board, work.size, samples), samples * SAMPLE_CPU_S)
 
-    def match_s(self, games: int, size: str) -> float:
+    def match_s(self, games: int, work: Workload) -> float:
         """The GPU time of a match between two nets."""
-        return games * JUDGED_PER_SIM * NET_SIMS * self.position_s(size)
+        return games * work.positions_per_game(NET_SIMS) * self.position_s(work)
 
-    def match_share(self, size: str) -> float:
-        """The share of a GPU that a match gets beside selfplay."""
-        processes = _processes(self.model, size) + 1
-        return _gpu_load(self.model, size, processes) / processes
-
-    def _lone_position_s(self, size: str) -> float:
-        return self.position_s(size) + cost_model.SEARCH_S[BOARD]
+    def match_share(self, work: Workload) -> float:
+        """The share of a GPU that a match gets. It alternates between its core and a GPU that selfplay also uses."""
+        gpu_s = self.position_s(work)
+        return gpu_s / (work.search_s + (1 + SELFPLAY_MIN) * gpu_s)
 
 
 @cache
-def _cpu_cost(size: str) -> float:
-    return (
-        CPU_SEARCH_COST + inference_multiplications("hex8_2p", size) / inference_multiplications("hex8_2p", "nano")
-    ) / (CPU_SEARCH_COST + 1)
+def decisions_per_game(game: str) -> int:
+    """The mean length of a game."""
+    board, _, players = game.removesuffix("p").partition("_")
+    return DECISIONS[board][int(players) - 2]
 
 
 @cache
-def _gpu_load(model: str, size: str, processes: int) -> float:
-    return cost_model.time_shares(model, BOARD, size, processes, training=False)[1]
+def relative_game_cost(game: str) -> float:
+    """The CPU time of a game, relative to hex8_2p."""
+    return _cpu_cost(Workload(game, "nano")) * decisions_per_game(game) / decisions_per_game("hex8_2p")
 
 
 @cache
-def _processes(model: str, size: str) -> int:
+def _cpu_cost(work: Workload) -> float:
+    """The CPU time of a position, relative to the smallest net on hex8_2p."""
+    net_cost = inference_multiplications(work.game, work.size) / inference_multiplications("hex8_2p", "nano")
+    return (CPU_SEARCH_COST + net_cost) / (CPU_SEARCH_COST + 1)
+
+
+@cache
+def _gpu_load(model: str, work: Workload, processes: int) -> float:
+    """The share of the time in which a GPU is busy, by the queueing model of `cost_model.time_shares`."""
+    load = cost_model.batch_s(model, work.board, work.size, FULL_BATCH) / FULL_BATCH / work.search_s
+    return 1 - 1 / sum(perm(processes, waiting) * load**waiting for waiting in range(processes + 1))
+
+
+@cache
+def _processes(model: str, work: Workload) -> int:
     """The selfplay processes that a node starts to fill a GPU."""
-    return next(number for number in count(SELFPLAY_MIN) if 100 * _gpu_load(model, size, number) >= FULL_PERCENT)
+    return next(number for number in count(SELFPLAY_MIN) if 100 * _gpu_load(model, work, number) >= FULL_PERCENT)
 
 
 def mean_sims(task: SelfplayTask) -> float:

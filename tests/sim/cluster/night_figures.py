@@ -13,7 +13,6 @@ from managers.state.records.learners import SelfplayCount
 from tests.sim.cluster.resources import MBIT
 from tests.sim.cluster.shards import Shard
 from tests.sim.cluster.simulator import BEGAN_AT, ClusterSim
-from tests.sim.cluster.sized_strengths import EXPERT_ELO
 
 if TYPE_CHECKING:
     from tests.sim.night import NightResult
@@ -108,8 +107,6 @@ def _learning(night: "NightResult") -> Iterator[Figure]:
         gap_s = max(gap_s, *(later - earlier for earlier, later in pairwise(times)))
     yield Figure(NET_WAIT, gap_s / 60, most=15)
     yield Figure("champions of the game with the fewest", min(len(learner.reigns) for learner in learners), least=2)
-    weakest_elo = min(sim.world.elo.get(each.champion, 0) for each in learners)
-    yield Figure("assumed Elo of the weakest champion above `expert`", weakest_elo - EXPERT_ELO)
 
 
 def _resources(night: "NightResult") -> Iterator[Figure]:

@@ -20,12 +20,13 @@ from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_
 from p2p.file_services.job_inputs import AT_ONCE
 from ringrift_core.selfplay.merge_policy import MERGED_SAMPLES_MAX
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
+from tests.sim.cluster.machine_speeds import decisions_per_game
 
 if TYPE_CHECKING:
     from tests.sim.cluster.fake_node import FakeNode
     from tests.sim.cluster.simulator import ClusterSim
 
-GAME_BYTES, FILE_BYTES, LISTING_BYTES = 1600, 4000, 400  # measured on hex8_2p
+DECISION_BYTES, FILE_BYTES, LISTING_BYTES = 27, 4000, 400  # measured on hex8_2p
 RETENTION_S = 600.0  # while a disk has space; otherwise it runs with each shard
 
 
@@ -88,7 +89,7 @@ class ShardPlacement:
         sim = self._sim
         shard.sha256 = f"{self._rng.getrandbits(64):016x}"
         shard.files = max(sim.plan.coarseness, ceil(shard.rows / MERGED_SAMPLES_MAX))
-        shard.size_bytes = shard.games * GAME_BYTES + shard.files * FILE_BYTES
+        shard.size_bytes = shard.games * decisions_per_game(shard.game) * DECISION_BYTES + shard.files * FILE_BYTES
         self.by_game[shard.game].append(shard)
         self._store(node, shard)
         if node.missing_bytes > 0:

@@ -375,7 +375,7 @@ class SimLeader:
             names = WOKEN_BY_SELFPLAY.get(first.what, ("QUEUE_POPULATOR", "DISPATCHER"))
         elif first is not None and first.what is TransitionKind.JOB_MEASURED:
             names = ("RUN_HELPER",)
-        elif first is not None and (first.job or "").startswith(("helper", "rival")):
+        elif first is not None and (first.job or "").startswith("helper"):
             names = WOKEN_BY_SELFPLAY.get(first.what, names)
         for name in names:
             if self._due.get(name, 0.0) > self._sim.t + wake_s and name not in self._sim.plan.polled_s:

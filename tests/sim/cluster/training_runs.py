@@ -11,6 +11,7 @@ from managers.state.records.jobs import Job, JobEndCause, JobStatus, SoloTrainin
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
+from tests.sim.cluster.machine_speeds import Workload
 from tests.sim.cluster.resources import MBIT
 from tests.sim.cluster.shards import Shard
 
@@ -21,9 +22,6 @@ RUN_FILES = 9  # size of a run's folder at its peak, in nets
 ROUND_S = 10.0  # between two counts of a run's helpers
 HELPER_BEGIN_S = 35.0  # at least, from a helper's assignment until it is ready
 LINK_BYTES_S = 125e6  # of the machine that has a DiLoCo run
-HELPED_WORTH = 0.3  # of a DiLoCo helper's sample; about the least that `benchmarks.shared_runs` measures
-DEEP_WORTH = 2.0  # of a sample from selfplay with 64 simulations or more (docs/measurements.md#scaling)
-DEEP_SIMS = 30.0  # the mean of its full and fast searches
 RESTART_S = 15.0  # of all ranks, whenever a DDP group changes
 LAN_LATENCY_S = 1e-4
 
@@ -34,18 +32,16 @@ class TrainingPlan:
 
     window: list[Shard]
     ready_t: float  # when its shards have arrived
-    sizes: list[str]
+    size: str
     folder_bytes: int
 
 
 def start_run(node: "FakeNode", job: Job) -> TrainingPlan:
     """Begin the transfers of a run."""
     sim, task = node.sim, job.task
-    sizes = [size for size in (task.size or sim.world.net_size(task.parent), task.rival_size) if size]
+    size = task.size or sim.world.net_size(task.parent)
     window, ready_t = sim.shards.fetch_replay_window(task, node)
-    return TrainingPlan(
-        window, ready_t, sizes, RUN_FILES * WEIGHT_BYTES * sum(count_parameters(job.game, size) for size in sizes)
-    )
+    return TrainingPlan(window, ready_t, size, RUN_FILES * WEIGHT_BYTES * count_parameters(job.game, size))
 
 
 def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
@@ -53,21 +49,9 @@ def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     sim, task, began_t = node.sim, attempt.job.task, node.sim.t
     yield node.machines.job_s(task, sim.rng)
     claim_gpus(node, attempt, task)
-    for size in attempt.run.sizes:
-        if alone_s := _steps_s(node, task, size):
-            yield from _make_steps(node, attempt, SoloTrainingTime(size=size, alone_s=alone_s))
-    if task.rival_size:
-        node.sharing.start_steps(attempt, 1)
-        yield node.machines.contest_s(*attempt.run.sizes)
+    if alone_s := _steps_s(node, task, attempt.run.size):
+        yield from _make_steps(node, attempt, SoloTrainingTime(size=attempt.run.size, alone_s=alone_s))
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
-
-
-def train_rival(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
-    """Train a larger net beside the loop; yields the seconds that pass."""
-    task = attempt.job.task.training
-    yield node.machines.job_s(task, node.sim.rng)
-    claim_gpus(node, attempt, task)
-    yield _steps_s(node, task, task.size) / node.sharing.training_speed(attempt)
 
 
 def claim_gpus(node: "FakeNode", attempt: "JobAttempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
@@ -76,20 +60,17 @@ def claim_gpus(node: "FakeNode", attempt: "JobAttempt", task: TrainingTask, *, i
 
 
 def _steps_s(node: "FakeNode", task: TrainingTask, size: str) -> float:
-    return task.steps * node.machines.step_s(size, task.batch / max(1, gpus_used_for_batch(node, task.batch)))
-
-
-def _depth_worth(window: list[Shard]) -> float:
-    """The mean worth of a window's samples, relative to those of the default search."""
-    deep_rows = sum(shard.rows for shard in window if shard.sims >= DEEP_SIMS)
-    return 1 + (DEEP_WORTH - 1) * deep_rows / max(1, sum(shard.rows for shard in window))
+    samples = task.batch / max(1, gpus_used_for_batch(node, task.batch))
+    return task.steps * node.machines.step_s(Workload(task.game, size), samples)
 
 
 def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime) -> Iterator[float]:
     """Train one net, with the helper jobs that are running at each time."""
     sim, job = node.sim, attempt.job
     attempt.client.propose(ReportSoloTrainingTime(job=job.id, fence=job.fence, pace=pace))
-    left_s, helped_s, ddp_group, diloco_team = pace.alone_s, 0.0, [], {}
+    left_s = pace.alone_s
+    ddp_group = []
+    diloco_team = {}
     while left_s > 0:
         helpers = {"ddp": [], "diloco": []}
         for helper in assigned_helpers(sim.state.jobs, job):
@@ -104,13 +85,11 @@ def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime)
         speed = node.sharing.training_speed(attempt) * diloco_speed * ddp_speed
         done_s = min(left_s, ROUND_S * speed)
         yield done_s / speed
-        left_s, helped_s = left_s - done_s, helped_s + done_s * (1 - 1 / diloco_speed)
+        left_s -= done_s
         diloco_team |= dict.fromkeys(helpers["diloco"])
         if ddp_speed < 1 and sim.settings.training.machines == "auto":
             for helper in assigned_helpers(sim.state.jobs, job):
                 attempt.client.propose(Fail(job=helper.id, fence=helper.fence, reason="", cause=JobEndCause.SLOW_GROUP))
-    helped_worth = 1 - (1 - HELPED_WORTH) * helped_s / pace.alone_s
-    sim.world.worth[job.task.seed, pace.size] = helped_worth * _depth_worth(attempt.run.window)
     for helper in diloco_team:
         for channel in (node.link.up, node.link.down, helper.link.up, helper.link.down):
             channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * count_parameters(job.game, pace.size)) / 2
@@ -122,7 +101,7 @@ def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: SoloTrainingTi
     if machines == 1:
         return 1.0
     samples = task.batch / machines / max(1, gpus_used_for_batch(host, task.batch))
-    compute_s = max(node.machines.step_s(pace.size, samples) for node in group)
+    compute_s = max(node.machines.step_s(Workload(task.game, pace.size), samples) for node in group)
     chunk_s = WEIGHT_BYTES * count_parameters(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
     return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))
 

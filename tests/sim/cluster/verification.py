@@ -14,6 +14,7 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.audit import gauntlet
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
 from ringrift_core.players.names import NET_SIMS
+from tests.sim.cluster.machine_speeds import Workload, relative_game_cost
 from tests.sim.cluster.shards import Shard
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class Verification:
     def verify_first(self, shard: Shard) -> None:
         """Queue a shard for the owner's one reader thread; it counts only afterwards."""
         sim, shard.is_usable = self._sim, False
-        cpu_s = shard.games * self._cpu_s_per_game(shard.net, shard.sims) / SEARCHED_ONE_IN
+        cpu_s = shard.games * self._cpu_s_per_game(shard.game, shard.net, shard.sims) / SEARCHED_ONE_IN
         self._reader_free_t = max(self._reader_free_t, sim.t) + cpu_s
 
         def finish() -> None:
@@ -83,7 +84,7 @@ class Verification:
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
         games = sum(max(gauntlet.GAMES_MIN, gauntlet.AUDITED_SHARE * row.games) for row in outcome.rows)
-        search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
+        search_s = games * self._cpu_s_per_game(task.game, task.candidate, NET_SIMS) / AUDITED_SHARE
         cpu_s = EVIDENCE_START_S + min(search_s, verification_time_limit_s(len(sim.settings.games)))
 
         def finish() -> None:
@@ -95,9 +96,10 @@ class Verification:
         self._is_verifying = True
         sim.after(cpu_s, finish)
 
-    def _cpu_s_per_game(self, net: str, sims: float) -> float:
+    def _cpu_s_per_game(self, game: str, net: str, sims: float) -> float:
         """What auditing one game costs a CPU thread."""
-        return SEARCHED_ONE_IN * max(1.0, sims / MEASURED_SIMS) / VERIFIED_PER_S[self._sim.world.net_size(net)]
+        games_per_s = VERIFIED_PER_S[self._sim.world.net_size(net)] / relative_game_cost(game)
+        return SEARCHED_ONE_IN * max(1.0, sims / MEASURED_SIMS) / games_per_s
 
     def _start_audits(self) -> None:
         sim, living = self._sim, self._sim.living
@@ -145,13 +147,14 @@ class Verification:
         """Search some games again; on a GPU the audit gets as much of it as one selfplay process."""
         sim = self._sim
         if not auditor.gpus:
-            cpu_s = games * self._cpu_s_per_game(shard.net, shard.sims)
+            cpu_s = games * self._cpu_s_per_game(shard.game, shard.net, shard.sims)
             sim.load.modelled_s["auditing"] += cpu_s if auditor is sim.owner else 0.0
             return cpu_s
-        machines, size = auditor.machines, sim.world.net_size(shard.net)
-        core_s = games * AUDITED_SHARE / machines.games_per_s(shard.sims, size)
+        machines = auditor.machines
+        work = Workload(shard.game, sim.world.net_size(shard.net))
+        core_s = games * AUDITED_SHARE / machines.games_per_s(shard.sims, work)
         auditor.owed_s += core_s
-        return core_s * auditor.gpus / auditor.cores / machines.match_share(size)
+        return core_s * auditor.gpus / auditor.cores / machines.match_share(work)
 
 
 def _compare(counts: np.ndarray, rows: int) -> AuditCounts:
