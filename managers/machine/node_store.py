@@ -70,16 +70,16 @@ class ResourceSample:
     gpu_busy_percent: float | None = None  # average over the GPUs
 
     @classmethod
-    def of(cls, resources: ResourceSnapshot, at: float) -> "ResourceSample":
+    def of(cls, found: ResourceSnapshot, at: float) -> "ResourceSample":
         """Make a sample from the resources measured at a time."""
-        working = [gpu for gpu in resources.gpus.devices if not gpu.trouble]
+        working = [gpu for gpu in found.gpus.devices if not gpu.trouble]
         free_bytes = [gpu.memory_free_bytes for gpu in working if gpu.memory_free_bytes is not None]
         busy_percents = [gpu.busy_percent for gpu in working if gpu.busy_percent is not None]
         return cls(
             at=at,
-            disk_free_bytes=resources.disk_free_bytes,
-            memory_free_bytes=resources.memory_free_bytes,
-            cpu_percent=resources.cpu_percent,
+            disk_free_bytes=found.disk_free_bytes,
+            memory_free_bytes=found.memory_free_bytes,
+            cpu_percent=found.cpu_percent,
             gpus=len(working),
             gpu_memory_free_bytes=sum(free_bytes) if free_bytes else None,
             gpu_busy_percent=sum(busy_percents) / len(busy_percents) if busy_percents else None,

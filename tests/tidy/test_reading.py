@@ -1,0 +1,70 @@
+"""The habits that make source hard to read, as far as a program can see them."""
+
+import ast
+
+import pytest
+
+from tests.tidy import PACKAGES, ROOT, sources
+
+VAGUE_NAMES = {"it", "found"}
+RELEASED_SIGNATURES = {"of", "record_search"}  # methods of documented results, with a parameter `found`
+
+
+def is_parallel_assignment(node):
+    """Whether a statement assigns several values that could each have a line. A swap could not."""
+    match node:
+        case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple() as values):
+            read = {ast.unparse(part) for part in ast.walk(values)}
+            return not any(ast.unparse(target) in read for target in targets)
+    return False
+
+
+def objection(node):
+    match node:
+        case ast.Expr(value=ast.IfExp() | ast.BoolOp() | ast.Await(value=ast.IfExp())):
+            return "use an if statement"
+        case ast.Call(func=ast.IfExp() | ast.Attribute(value=ast.IfExp())):
+            return "use an if statement, or name the chosen value"
+        case ast.IfExp(body=ast.IfExp()) | ast.IfExp(orelse=ast.IfExp()):
+            return "use if and elif"
+        case ast.Name(id=name, ctx=ast.Store()) | ast.arg(arg=name) if name in VAGUE_NAMES:
+            return f"name what `{name}` holds"
+    return "assign one value per statement" if is_parallel_assignment(node) else ""
+
+
+def objections(text):
+    """With their line numbers. Names that may be stored or released are left out: fields, and a few parameters."""
+    exempt = set()
+    lines = []
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.ClassDef):
+            exempt.update(member.target for member in node.body if isinstance(member, ast.AnnAssign))
+        elif isinstance(node, ast.FunctionDef) and node.name in RELEASED_SIGNATURES:
+            exempt.update(node.args.args)
+        elif node not in exempt and (advice := objection(node)):
+            lines.append(f"{node.lineno}: {advice}")
+    return lines
+
+
+def test_each_statement_does_one_thing_and_locals_say_what_they_hold():
+    paths = sources(*PACKAGES, "benchmarks")
+    assert [f"{path.relative_to(ROOT)}:{line}" for path in paths for line in objections(path.read_text("utf-8"))] == []
+
+
+@pytest.mark.parametrize(
+    ("bad", "good"),
+    [
+        ("failures, pending = 0, ()", "batch, self.queue = self.queue, []"),
+        ("(seen.discard if healthy else seen.add)(node)", "seen.add(node if healthy else None)"),
+        ("start() if idle else stop()", "action = start if idle else stop"),
+        ("sign = 1 if won else 0 if drawn else -1", "sign = 1 if won else -1"),
+        ("ids = [it.id for it in jobs]", "ids = [job.id for job in jobs]"),
+    ],
+)
+def test_each_habit_is_noticed(bad, good):
+    assert len(objections(bad)) == 1
+    assert objections(good) == []
+
+
+def test_no_module_is_named_by_a_list_of_its_contents():
+    assert [path for path in sources(*PACKAGES) if {"and", "or"} & set(path.stem.split("_"))] == []
