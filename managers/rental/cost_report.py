@@ -1,14 +1,16 @@
 """CostReport: what is rented, what it costs, and the results per dollar, for people. Pure."""
 
 from collections.abc import Iterable, Sequence
-from typing import Annotated
+from typing import Annotated, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
-from managers.rental.ledger import HOUR_S, Dollars, Ledger, MachineTypeStats, RentalPhase
+from managers.rental.ledger import HOUR_S, BudgetAllowance, Dollars, Ledger, MachineTypeStats, RentalEnd, RentalPhase
+from managers.rental.ledger_updates import accrue_running_costs
 from managers.rental.limits import budget_runway_s
 from managers.rental.offer_ranking import MatchedOffer
-from managers.state.records.base import Count, Elo, Name, StateRecord, Text
+from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, grant_allowance
+from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
 DAY_H = 24
@@ -57,6 +59,15 @@ class CostReport(StateRecord):
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
     traffic_dollars_per_hour: Dollars = 0.0  # estimated; on top of `dollars_per_hour`
     useful_nodes: Count | None = None  # how many of the plan's machines the cluster can use now; null: not known
+    unspent_dollars: Dollars = 0.0
+    allowance: BudgetAllowance | None = None  # the latest `rent --budget`
+    end: RentalEnd | None = None  # why renting has ended before the budget was spent
+    is_exhausted: bool = False  # renting has ended because only the budget's reserve is left
+    end_all: bool = False  # a user has asked to destroy all machines, so none is rented
+    end_all_lifted: bool = False  # the request that this report responds to has cancelled an earlier `end_all`
+    providers: tuple[Name, ...] | None = None  # the providers for which the node has an API key; null: not known
+    join_problem: Text = ""  # why a new machine could not join
+    stored_at: Time | None = None  # if no node is running, the time at which its stored ledger was last updated
 
 
 class BudgetChangeRequest(StateRecord):
@@ -67,6 +78,17 @@ class BudgetChangeRequest(StateRecord):
     max_nodes: Count | None = None
     machines: tuple[MachineRequest, ...] | None = None
     end_all: bool = False  # destroy all machines now; any later request without it resumes renting
+    # Allows this much more spending from now, and chooses the machines and limits that no user has set.
+    allow_dollars: Annotated[float, Field(gt=0, le=ALLOWANCE_DOLLARS_MAX)] | None = None
+    request_id: Name | None = None  # required with `allow_dollars`, so that a retry does not renew the amount
+
+    @model_validator(mode="after")
+    def _check_allowance(self) -> Self:
+        if (self.allow_dollars is None) != (self.request_id is None):
+            raise ValueError("allow_dollars and request_id must be sent together; use any unique text as the id")
+        if self.allow_dollars is not None and (self.budget_dollars is not None or self.end_all):
+            raise ValueError("allow_dollars cannot be combined with budget_dollars or end_all")
+        return self
 
 
 def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -> bool:
@@ -78,15 +100,25 @@ def is_all_destroyed(ledger: Ledger, providers: Iterable[str], proof_s: float) -
     )
 
 
-def apply_budget_request(ledger: Ledger, request: BudgetChangeRequest, now: float) -> Ledger:
+def apply_budget_request(
+    ledger: Ledger, request: BudgetChangeRequest, now: float, providers: Iterable[str] = ()
+) -> Ledger:
     """Apply a user's change of the plan, or their order to destroy all machines.
 
     Every request without `end_all` lifts an earlier such order. This is how `rent FILE` resumes renting.
+    For `allow_dollars`, machines are chosen at `providers`.
     """
+    if request.allow_dollars is not None:
+        if ledger.allowance is not None and ledger.allowance.request_id == request.request_id:
+            return ledger
+        ledger = accrue_running_costs(ledger, now)
+        ledger = grant_allowance(ledger, request.allow_dollars, providers, now, request.request_id)
+
     changes = {name: value for name, value in request if name in RentalPlan.model_fields and value is not None}
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
-    end_all_at = now if request.end_all else 0.0
-    return ledger.model_copy(update={"plan": plan, "end_all_at": end_all_at}).with_renting_resumed()
+    if request.end_all:
+        return ledger.model_copy(update={"plan": plan, "end_all_at": now})
+    return ledger.model_copy(update={"plan": plan, "end_all_at": 0.0}).with_renting_resumed()
 
 
 def build_cost_report(
@@ -131,9 +163,29 @@ def build_cost_report(
         would_rent=tuple(texts),
         troubles=tuple(errors),
         nothing_left=nothing_left,
+        unspent_dollars=ledger.unspent_dollars,
+        allowance=ledger.allowance,
+        end=ledger.end,
+        is_exhausted=ledger.is_exhausted,
+        end_all=bool(ledger.end_all_at),
         traffic_dollars=ledger.traffic_dollars,
         traffic_dollars_per_hour=sum(rental.hourly_traffic_cost for rental in ledger.rentals.values()),
     )
+
+
+def build_stored_cost_report(ledger: Ledger) -> CostReport:
+    """Summarize the ledger of a node that is not running."""
+    costs = build_cost_report(ledger, "", (), ledger.charged_at, nothing_left=False)
+    return costs.model_copy(update={"stored_at": ledger.updated_at})
+
+
+def explain_rental_end(costs: CostReport) -> str | None:
+    """Return why renting has ended, or None if it has not."""
+    if costs.end is not None:
+        return costs.end.reason
+    if costs.is_exhausted:
+        return "the budget is used up, except for its reserve"
+    return "the shutdown of all machines was requested" if costs.end_all else None
 
 
 def _costs_by_machine_type(ledger: Ledger) -> tuple[MachineTypeCosts, ...]:

@@ -145,6 +145,7 @@ class RentalEndCause(StrEnum):
     LEARNING_BROKEN = "learning_broken"
     PROOF_FAILED = "proof_failed"
     TRIAL_FINISHED = "trial_finished"
+    INTERRUPTED = "interrupted"
 
 
 class RentalEnd(StateRecord):
@@ -153,6 +154,16 @@ class RentalEnd(StateRecord):
     cause: RentalEndCause
     reason: Text  # a clause for people, such as "hex8_2p training jobs are failing"
     at: Time
+
+
+class BudgetAllowance(StateRecord):
+    """The latest amount that a user has allowed with `rent --budget`."""
+
+    dollars: Dollars
+    at: Time
+    spent_before: Dollars  # the cluster's total spending at that time
+    request_id: Name | None  # identifies the HTTP request; None for the command that started the node
+    chosen_plan: RentalPlan  # the plan that follows from the amount; other values in force come from a user
 
 
 class Ledger(StateRecord):
@@ -181,6 +192,9 @@ class Ledger(StateRecord):
     past_traffic_dollars: Dollars = 0.0  # the part of `past_dollars` that is for traffic
     exhausted_budget: Dollars = 0.0  # the budget at whose end the machines were released; 0: none
     end: RentalEnd | None = None  # while it is set, machines are drained and none is rented
+    allowance: BudgetAllowance | None = None
+    start_budget: Dollars | None = None  # the `--budget` with which a node was last started, to recognize a restart
+    is_closed: bool = False  # a person has left `rent` with Ctrl-C, so the next `rent` is not a restart
 
     @field_validator("form")
     @classmethod
@@ -219,6 +233,11 @@ class Ledger(StateRecord):
         return self.past_dollars + sum(rental.dollars for rental in self.rentals.values())
 
     @property
+    def is_exhausted(self) -> bool:
+        """Whether the machines were released because the present budget ran out."""
+        return 0 < self.plan.budget_dollars <= self.exhausted_budget
+
+    @property
     def unspent_dollars(self) -> float:
         """The rest of the budget."""
         return max(0.0, self.plan.budget_dollars - self.spent_dollars)
@@ -250,7 +269,7 @@ class Ledger(StateRecord):
 
     def with_renting_resumed(self) -> "Ledger":
         """Return a copy in which renting continues after it has ended by itself. `end_all_at` is left as it is."""
-        return self.model_copy(update={"end": None, "exhausted_budget": 0.0})
+        return self.model_copy(update={"end": None, "is_closed": False, "exhausted_budget": 0.0})
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""

@@ -7,12 +7,14 @@ has been edited; one that differs from it in the plan in force has been set by a
 from collections.abc import Iterable
 from math import ceil
 
-from managers.rental.ledger import Ledger
+from managers.rental.ledger import BudgetAllowance, Ledger, RentalEndCause
+from managers.rental.provider import CORES_PER_GPU
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.config.settings_catalog import format_yaml_value
 
 # A full fleet spends a budget in this time. The rest of a ten-hour night is for the proof and for growing the fleet.
 FULL_FLEET_H = 5.0
+ALLOWANCE_DOLLARS_MAX = 1_000_000
 CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what data center GPUs charge more for
 MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
 CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
@@ -24,7 +26,7 @@ def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: flo
     """Choose machine types and limits with which `dollars` more can be spent in a night at these providers."""
     hourly_limit = max(dollars / FULL_FLEET_H, FIRST_MACHINES * MACHINE_DOLLARS_PER_HOUR_MAX)
     hourly_limit = min(hourly_limit, CHOSEN_MACHINES_MAX * MACHINE_DOLLARS_PER_HOUR_MAX)
-    requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX}
+    requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX, "min_cores_per_gpu": CORES_PER_GPU}
     machines = [
         MachineRequest.model_validate({"provider": provider, "gpu": gpu, **requirements})
         for provider in providers
@@ -38,6 +40,53 @@ def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: flo
     )
 
 
+def grant_allowance(
+    ledger: Ledger, dollars: float, providers: Iterable[str], now: float, request_id: str | None = None
+) -> Ledger:
+    """Set the rest of the budget to `dollars`, and resume renting. The ledger must be charged up to `now`.
+
+    Machine types and limits follow from the amount, except for those that a user has set.
+    """
+    chosen_plan = plan_for_budget(dollars, providers, ledger.spent_dollars)
+    earlier_plan = RentalPlan() if ledger.allowance is None else ledger.allowance.chosen_plan
+    user_values = {name: value for name, value in ledger.plan if value != getattr(earlier_plan, name)}
+    user_values.pop("budget_dollars", None)
+
+    allowance = BudgetAllowance(
+        dollars=dollars, at=now, spent_before=ledger.spent_dollars, request_id=request_id, chosen_plan=chosen_plan
+    )
+    changes = {"plan": chosen_plan.model_copy(update=user_values), "allowance": allowance, "end_all_at": 0.0}
+    return ledger.model_copy(update=changes).with_renting_resumed()
+
+
+def is_budget_restart(ledger: Ledger, dollars: float) -> bool:
+    """Whether a start with `--budget` repeats an earlier command, as a service does after a crash or a reboot."""
+    is_latest_allowance = ledger.allowance is not None and ledger.allowance.dollars == dollars
+    return not ledger.is_closed and (dollars == ledger.start_budget or is_latest_allowance)
+
+
+def apply_budget_at_start(
+    ledger: Ledger, dollars: float, plan: RentalPlan, providers: Iterable[str], now: float
+) -> Ledger:
+    """Apply `rent --budget` to the node that it starts. A restart neither renews the budget nor resumes renting.
+
+    `plan` comes from the node's settings, and must not mention a budget. The ledger must be charged up to `now`.
+    """
+    if is_budget_restart(ledger, dollars):
+        ledger = _take_values(ledger, plan, find_plan_differences(plan, ledger.settings_plan))
+    else:
+        ledger = grant_allowance(ledger, dollars, providers, now)
+        ledger = _take_values(ledger, plan, plan.mentioned)
+    return ledger.model_copy(update={"start_budget": dollars})
+
+
+def close_rental(ledger: Ledger, now: float) -> Ledger:
+    """End renting because a person is leaving the command that began it."""
+    if not ledger.is_exhausted:
+        ledger = ledger.with_end(RentalEndCause.INTERRUPTED, "the rent command was interrupted", now)
+    return ledger.model_copy(update={"is_closed": True})
+
+
 def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:
     """Take the values that the settings mention, except where an admin has set another."""
     conflicts = set(find_plan_differences(plan, ledger.plan))
@@ -46,10 +95,15 @@ def apply_plan_at_start(ledger: Ledger, plan: RentalPlan) -> Ledger:
 
 
 def apply_plan_for_rent(ledger: Ledger, plan: RentalPlan) -> Ledger:
-    """Resume renting for `rent FILE`. Take the file's edited values, or after `--end-all` all that it mentions."""
-    if not plan.mentioned:
+    """Resume renting for `rent FILE`. Take the file's edited values, or after `--end-all` all that it mentions.
+
+    A mere restart with the same file does not resume a rental that has ended by itself.
+    """
+    if not (plan.mentioned or ledger.is_closed):
         return ledger
     names = list(plan.mentioned) if ledger.end_all_at else find_plan_differences(plan, ledger.settings_plan)
+    if not (names or ledger.is_closed):
+        return ledger.model_copy(update={"exhausted_budget": 0.0})
     return _take_values(ledger, plan, names).with_renting_resumed().model_copy(update={"end_all_at": 0.0})
 
 

@@ -16,6 +16,7 @@ COMPUTE_CAPABILITY_MIN = 7.5  # Turing: the CUDA 13 builds of PyTorch in constra
 GPU_MEMORY_GB_MIN = 7.5  # an 8 GB model, of which the driver reserves a part; each process has its own CUDA context
 MEMORY_GB_PER_GPU = 8  # enough for the node and four CUDA processes (deciders/scheduling/job_resources.py)
 MEMORY_GB_MIN = 2
+CORES_PER_GPU = 4  # the search runs on the CPU, so with fewer cores the GPU mostly waits
 LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, and a net is passed on in seconds
 
 
@@ -38,6 +39,7 @@ class OfferSearchCriteria:
     disk_gb: int = 20
     spot: bool = False
     dollars_per_hour_max: float = 1.0  # for each machine
+    cores_min: int = 0  # for each machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +173,7 @@ def meets_requirements(offer: MachineOffer, search: OfferSearchCriteria) -> bool
         (hardware.compute_capability, COMPUTE_CAPABILITY_MIN if search.gpus else 0),
         (hardware.gpu_memory_gb, GPU_MEMORY_GB_MIN if search.gpus else 0),
         (hardware.memory_gb, required_host_ram_gb(search.gpus)),
+        (offer.cores, search.cores_min),
         (hardware.disk_gb, search.disk_gb),
         (hardware.download_mbit, LINK_MBIT_MIN),
         (hardware.upload_mbit, LINK_MBIT_MIN),

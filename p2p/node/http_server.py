@@ -106,7 +106,7 @@ class NodeHttpServer:
         """Build the parts behind the routes. `provenance` says where each setting comes from, by path."""
         self.node = node
         self._access = access
-        self._display = display
+        self.display = display
         local = node.local
         self._local = local
 
@@ -170,7 +170,7 @@ class NodeHttpServer:
                         self._show_notice(text)
                 if (halt := link.state.halt) is not None:
                     text = f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
-                    self._display.show_message(text)
+                    self.display.show_message(text)
                 async with self._local.create_supervisor(services):
                     attach(node.pipeline)
                     yield
@@ -317,10 +317,10 @@ class NodeHttpServer:
 
     async def _refresh_status_loop(self, beat: Beat) -> None:
         async def refresh_status() -> None:
-            await self.board.refresh(0.0 if self._display.live else self.board.idle_refresh_s)
-            self._display.show_status(self.board.status)
+            await self.board.refresh(0.0 if self.display.live else self.board.idle_refresh_s)
+            self.display.show_status(self.board.status)
 
-        interval_s = LIVE_REFRESH_S if self._display.live else REFRESH_S
+        interval_s = LIVE_REFRESH_S if self.display.live else REFRESH_S
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
     async def _watch_for_foreign_peers(self, beat: Beat) -> None:
@@ -353,11 +353,11 @@ class NodeHttpServer:
 
     def _log_and_show_outcome(self, outcome: ActivityLine) -> None:
         log_outcome(outcome)
-        self._display.show_outcome(outcome)
+        self.display.show_outcome(outcome)
 
     def _show_notice(self, text: str) -> None:
         self.board.add_permanent_note(text)
-        self._display.show_message(text)
+        self.display.show_message(text)
 
 
 def log_outcome(outcome: ActivityLine) -> None:

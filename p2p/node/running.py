@@ -60,6 +60,8 @@ class NodeRunOptions:
     minutes: float | None = None
     champions: int | None = None  # stop when every configuration has had so many
     must_listen: bool = False  # True: a port that is taken is an error, and port 0 picks a free one
+    # Runs beside the node, which stops when it returns. It must return after a stop signal, but may finish work first.
+    companion: Callable[[Node, ShutdownState, NodeDisplay], Coroutine[None, None, None]] | None = None
 
     def after(self, seconds: float) -> "NodeRunOptions":
         """Return the same limits with `seconds` less time, for a restart of the node."""
@@ -166,27 +168,28 @@ async def serve_until_stopped(server: NodeHttpServer, limits: NodeRunOptions, st
     node = server.node
     settings = server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
-        restart = await _wait_for_stop(node, server.board, limits, stop)
+        restart = await _wait_for_stop(server, limits, stop)
         if stop.is_preempted(spot=settings.spot):
             await node.lifecycle.hand_over_on_preemption(stop.at_once)
         return restart
 
 
-async def _wait_for_stop(node: Node, board: StatusCache, limits: NodeRunOptions, stop: ShutdownState) -> bool:
+async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Wait until the node should stop. Return True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
     folder is gone, or when it was removed from its cluster or is too old for it.
     """
+    node = server.node
     stop_causes = [
-        stop.requested.wait(),
+        stop.requested.wait() if limits.companion is None else limits.companion(node, stop, server.display),
         node.pipeline.supervisor.ended(),
         node.lifecycle.raise_when_removed(),
         node.upgrade.raise_when_outdated(),
         raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
-        stop_causes.append(_wait_for_rated_champions(node.local, board, limits.champions))
+        stop_causes.append(_wait_for_rated_champions(node.local, server.board, limits.champions))
     tasks = [asyncio.ensure_future(cause) for cause in stop_causes]
     address_change = asyncio.ensure_future(node.addresses.moved.wait())
     try:

@@ -45,6 +45,11 @@ class ShutdownState:
         self.requested.set()
         display.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
+    @property
+    def is_from_terminal(self) -> bool:
+        """Whether a person has pressed Ctrl-C or closed the terminal. A service manager sends SIGTERM instead."""
+        return self.requested.is_set() and self._first_signal in {signal.SIGINT, signal.SIGHUP}
+
     def is_preempted(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""
         return self._first_signal in PREEMPTION_SIGNALS.values() or (spot and self._first_signal is signal.SIGTERM)

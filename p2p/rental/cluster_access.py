@@ -54,11 +54,11 @@ class LiveClusterAdapter:
 
     def view(self) -> ClusterView:
         """The nodes of rented machines, and whether there is work for more."""
-        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self._find_join_problem())
+        return build_cluster_view(self._node.state, self._node.settings, self._observe(), self.find_join_problem())
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
         """Invite a new node for `for_s` seconds, and return its name and its join token."""
-        if problem := self._find_join_problem():
+        if problem := self.find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
         contacts = self._reachable_contacts()
@@ -97,11 +97,10 @@ class LiveClusterAdapter:
         reachable = (contact for contact in contacts if is_reachable_from_provider(contact.address, self._apis))
         return tuple(reachable)[:CONTACTS_MAX]
 
-    def _find_join_problem(self) -> str:
+    def find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
         if not self._reachable_contacts():
-            addresses = ", ".join(contact.address for contact in list_voter_contacts(self._node.state))
-            return f"no rented machine could reach this cluster{f' at {addresses}' if addresses else ''}: {ADVERTISE}"
+            return describe_unreachable([contact.address for contact in list_voter_contacts(self._node.state)])
         if not self.package_download_url:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
@@ -110,6 +109,12 @@ class LiveClusterAdapter:
         result = await self._node.write(payload)
         if not result.accepted:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")
+
+
+def describe_unreachable(addresses: Collection[str], remedy: str = ADVERTISE) -> str:
+    """Say that rented machines cannot reach a cluster with these addresses, and what to do."""
+    location = f" at {', '.join(addresses)}" if addresses else ""
+    return f"no rented machine could reach this cluster{location}: {remedy}"
 
 
 def is_reachable_from_provider(address: str, apis: Collection[str]) -> bool:

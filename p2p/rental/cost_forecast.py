@@ -16,7 +16,8 @@ from managers.rental.cost_report import CostReport
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.offer_ranking import MatchedOffer
-from managers.rental.provider import MachineOffer, ProviderError
+from managers.rental.plan_edits import FIRST_MACHINES
+from managers.rental.provider import CORES_PER_GPU, MachineOffer, Provider, ProviderError
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
 from managers.runtime.clock import SteadyClock
 from managers.state.records.base import StateRecord
@@ -39,6 +40,10 @@ MACHINE_BYTES_S = 500
 NET_READING_CORES = 0.15  # three CPU seconds every traffic_budgets.LEADER_NET_S
 AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
+SLOW_START = (
+    "these figures are for the full fleet. Two machines start first, more follow only after measured gains, and "
+    "renting ends early when the gains stop"
+)
 
 
 class LeaderLoadEstimate(StateRecord):
@@ -63,12 +68,23 @@ class CostForecast(StateRecord):
     hours: float | None  # how long the average machine runs, or null if nothing will be rented
     owner: LeaderLoadEstimate
     notes: tuple[str, ...]  # assumptions, and what limits the plan
+    games: tuple[str, ...] = ()  # the games that the machines would train
+    blockers: tuple[str, ...] = ()  # everything that would prevent renting, each with its remedy
 
 
 async def forecast_at_live_prices(
-    settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
+    settings: RentalSettings,
+    games: int,
+    keys: Mapping[str, SecretToken],
+    costs: CostReport,
+    *,
+    explain_each_entry: bool = True,
 ) -> CostForecast:
-    """Forecast a plan at current offers. An entry whose offers cannot be read counts at its maximum price."""
+    """Forecast a plan at current offers. An entry whose offers cannot be read counts at its maximum price.
+
+    Explaining why an entry has no offers takes further calls. Without `explain_each_entry` they are made only if no
+    entry has any.
+    """
     choices = list[MatchedOffer]()
     notes = list[str]()
     urls = settings.provider_urls
@@ -81,10 +97,10 @@ async def forecast_at_live_prices(
                     while pending:
                         async with asyncio.timeout(OFFERS_S):
                             offers = await fetch_offers(provider, pending[0])
-                        if not offers and (cause := await explain_no_offers(provider, pending[0])):
-                            notes.append(cause)
                         choices += offers
                         pending.pop(0)
+                    if explain_each_entry or not choices:
+                        notes += await _explain_unmatched_entries(provider, settings, choices)
             except (ProviderError, TimeoutError) as error:
                 reason = str(error) or f"no response within {OFFERS_S:g} s"
         if pending:
@@ -96,6 +112,15 @@ async def forecast_at_live_prices(
         choices += map(_placeholder_max_price_offer, truncated)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
     return build_forecast(settings, games, [*_rented_as_offers(settings, costs), *choices], costs.dollars, notes)
+
+
+async def _explain_unmatched_entries(
+    provider: Provider, settings: RentalSettings, choices: Sequence[MatchedOffer]
+) -> list[str]:
+    matched = {choice.request for choice in choices}
+    entries = [request for request in settings.machines if request.provider == provider.name]
+    causes = [await explain_no_offers(provider, request) for request in entries if request not in matched]
+    return [cause for cause in causes if cause]
 
 
 def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[MatchedOffer]:
@@ -135,6 +160,9 @@ def build_forecast(
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
 
+    if settings.follow_gains and len(offers) > FIRST_MACHINES:
+        notes = (*notes, SLOW_START)
+
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
     return CostForecast(
         machines=len(offers),
@@ -169,7 +197,7 @@ def _placeholder_max_price_offer(request: MachineRequest) -> MatchedOffer:
         offer_id="",
         gpu=request.gpu,
         gpus=request.gpus,
-        cores=1,
+        cores=max(1, CORES_PER_GPU * request.gpus),
         spot=request.spot,
         dollars_per_hour=request.max_dollars_per_hour,
         host="",

@@ -1,7 +1,7 @@
 """Handlers for rented machines.
 
 GET  /costs
-POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}
+POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}, or {"allow_dollars": 50, "request_id": "..."}
 GET  /cluster/rental       the ledger, for other own nodes
 GET  /cluster/traffic      this machine's network counters, for the node that rents
 GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
@@ -42,13 +42,15 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
             raise RequestError(message, 409, {"node": other}, code="not_renter")
         if not renting.has_provider_key:
             raise RequestError(NO_KEY, 409, code="no_key")
+        was_ending_all = bool(renting.ledger.end_all_at)
         try:
             await renting.set_budget(budget)
         except ValidationError as error:
             raise RequestError(
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
             ) from None
-        return json_response(renting.cost_report())
+        costs = renting.cost_report()
+        return json_response(costs.model_copy(update={"end_all_lifted": was_ending_all and not costs.end_all}))
 
     async def ledger(_request: web.Request) -> web.Response:
         return json_response(renting.ledger)

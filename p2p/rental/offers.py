@@ -16,7 +16,14 @@ EXPLAIN_S = 30.0
 
 async def fetch_offers(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
     """The offers for an entry of the plan; ProviderError if they cannot be read."""
-    search = OfferSearchCriteria(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
+    search = OfferSearchCriteria(
+        gpu=request.gpu,
+        gpus=request.gpus,
+        disk_gb=request.disk_gb,
+        spot=request.spot,
+        dollars_per_hour_max=request.max_dollars_per_hour,
+        cores_min=request.gpus * request.min_cores_per_gpu,
+    )
     return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
 
 

@@ -254,6 +254,8 @@ class Renter:
         await self.save_ledger()
         if not self._cluster.holds_renter_role():
             raise OrderRefusedError("another node may have taken over renting machines")
+        if self.ledger.end is not None or self.ledger.end_all_at:
+            raise OrderRefusedError("renting has just ended")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
     async def _undrain_machine(self, rental: Rental) -> None:

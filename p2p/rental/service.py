@@ -21,8 +21,8 @@ from managers.rental.actions import explain_runaway_cost_risk
 from managers.rental.cost_report import BudgetChangeRequest, CostReport, build_cost_report, is_all_destroyed
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import BYTES_MAX
-from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
-from managers.rental.plan_edits import describe_plan_values, find_plan_differences
+from managers.rental.ledger_updates import RenterRoleGrant, accrue_running_costs, take_over_ledger
+from managers.rental.plan_edits import apply_budget_at_start, describe_plan_values, find_plan_differences
 from managers.rental.provider import MachineLaunchSpec, Provider
 from managers.rental.traffic_costs import READING_S
 from managers.rental.view_builder import RenterObservations
@@ -206,12 +206,15 @@ class RentalService:
         """Create the Renter for the role that this node has just acquired. `before` is the previous lease."""
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
         settings = self._settings
-        urls = [self._provider_url(name) for name in self._keys]
         ledger = take_over_ledger(self._saved_ledger, grant, settings.plan, self._node.clock(), settings.lag_seconds)
         self._plan_conflicts = find_plan_differences(settings.plan, ledger.plan)
-        cluster = LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
+        cluster = self._create_cluster_adapter()
         order = partial(self._build_order, cluster)
         return Renter(settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
+
+    def _create_cluster_adapter(self) -> LiveClusterAdapter:
+        urls = [self._provider_url(name) for name in self._keys]
+        return LiveClusterAdapter(self._node, self._admin, urls, self.package, self._collect_observations)
 
     def _build_order(
         self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str
@@ -310,16 +313,32 @@ class RentalService:
 
     async def set_budget(self, request: BudgetChangeRequest) -> None:
         """Apply a user's request and store it durably. Raise StorageError if that is impossible."""
+        await self.change_ledger(lambda ledger, now: cost_report.apply_budget_request(ledger, request, now, self._keys))
+        self._plan_conflicts = [name for name in self._plan_conflicts if getattr(request, name) is None]
+        self._read_error = ""
+
+    async def apply_start_budget(self, dollars: float) -> None:
+        """Apply the `--budget` of the command that started this node. Raise StorageError if that is impossible."""
+        plan = self._settings.plan
+
+        def apply(ledger: Ledger, now: float) -> Ledger:
+            if self._read_error:  # the lost ledger may have spent this budget, so the start counts as a restart
+                return ledger.model_copy(update={"start_budget": dollars})
+            return apply_budget_at_start(accrue_running_costs(ledger, now), dollars, plan, self._keys, now)
+
+        await self.change_ledger(apply)
+        self._plan_conflicts = find_plan_differences(plan, self.ledger.plan)
+
+    async def change_ledger(self, change: Callable[[Ledger, float], Ledger]) -> None:
+        """Store `change(ledger, now)` and act on it. Raise StorageError if this node cannot rent or cannot store it."""
         if self.renter is None:
             await self._acquire_role()
         if self.renter is None:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
-        self.renter.ledger = cost_report.apply_budget_request(self.renter.ledger, request, self._node.clock())
+        self.renter.ledger = change(self.renter.ledger, self._node.clock())
         await self.renter.save_ledger()
-        self._plan_conflicts = [name for name in self._plan_conflicts if getattr(request, name) is None]
-        self._read_error = ""
         self._wake_services()
 
     def _wake_services(self) -> None:
@@ -339,4 +358,9 @@ class RentalService:
         waits = "no node is renting machines right now" if renter is None else renter.waits
         would_rent = () if renter is None else renter.would_rent
         costs = build_cost_report(ledger, waits, would_rent, self._node.clock(), nothing_left=is_empty)
-        return costs if renter is None else costs.model_copy(update={"useful_nodes": renter.useful})
+        node_facts = {
+            "useful_nodes": None if renter is None else renter.useful,
+            "providers": tuple(self._keys),
+            "join_problem": self._create_cluster_adapter().find_join_problem() if self._keys else "",
+        }
+        return costs.model_copy(update=node_facts)

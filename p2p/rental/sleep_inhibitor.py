@@ -1,11 +1,13 @@
 """Keeps the owner's machine awake while it rents: without it, rented machines cost money and learn nothing."""
 
+import re
 import select
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 from managers.runtime.child_processes import start_child
 
@@ -13,6 +15,7 @@ START_S = 5.0
 # Runs under the inhibitor until its input closes, so the lock ends with this process even after a SIGKILL
 HOLDER = ("sh", "-c", "echo ready; exec cat")
 READY = b"ready\n"
+SYSTEMD_BINDING_VERSION = 257  # earlier versions ignore a lock when its own user requests the suspend
 
 
 def inhibitor_command() -> tuple[str, ...]:
@@ -23,9 +26,22 @@ def inhibitor_command() -> tuple[str, ...]:
     return systemd if Path("/run/systemd/system").is_dir() else ()
 
 
+def explain_weak_inhibitor(command: Sequence[str]) -> str:
+    """Return why the desktop may suspend this machine despite a working inhibitor, or "" if it cannot."""
+    if Path(command[0]).name != "systemd-inhibit":
+        return ""
+    with start_child([command[0], "--version"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        output = _read_first_output(process.stdout)
+        process.kill()
+    version = re.match(rb"systemd (\d+)", output)
+    if version is not None and int(version[1]) >= SYSTEMD_BINDING_VERSION:
+        return ""
+    return f"systemd before version {SYSTEMD_BINDING_VERSION} does not block a desktop's automatic suspend; turn it off"
+
+
 @contextmanager
 def inhibit_sleep(command: Sequence[str]) -> Iterator[str]:
-    """Prevent sleep until the block ends; yields why that failed, "" if it worked."""
+    """Prevent sleep until the block ends; yields why the machine may still sleep, or "" if it cannot."""
     if not command:
         yield "this system has neither systemd nor caffeinate"
         return
@@ -38,10 +54,18 @@ def inhibit_sleep(command: Sequence[str]) -> Iterator[str]:
         yield f"cannot run {command[0]}: {error.strerror}"
         return
     with process:
-        assert process.stdout is not None
         try:
-            readable, _, _ = select.select([process.stdout], [], [], START_S)
-            output = process.stdout.read(200) if readable else b""
-            yield "" if output == READY else f"{command[0]}: {output.decode(errors='replace').strip() or 'no response'}"
+            output = _read_first_output(process.stdout)
+            if output == READY:
+                yield explain_weak_inhibitor(command)
+            else:
+                yield f"{command[0]}: {output.decode(errors='replace').strip() or 'no response'}"
         finally:
             process.kill()
+
+
+def _read_first_output(pipe: IO[bytes] | None) -> bytes:
+    """Return what a process prints first, or nothing if it stays silent for START_S."""
+    assert pipe is not None
+    readable, _, _ = select.select([pipe], [], [], START_S)
+    return pipe.read(200) if readable else b""

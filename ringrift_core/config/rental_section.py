@@ -25,6 +25,13 @@ class MachineRequest(SettingsSection):
         le=1000,
         description="maximum number of these machines at a time; null: up to the overall limit",
     )
+    min_cores_per_gpu: int = Field(
+        default=0,
+        ge=0,
+        le=1000,
+        description="minimum number of CPU cores per GPU",
+        exclude_if=lambda cores: not cores,  # nodes of 0.4.0 reject a request with this field
+    )
 
     @property
     def label(self) -> str:
@@ -41,7 +48,7 @@ class RentalPlan(SettingsSection):
         max_length=50,
         description="machine types that may be rented; empty: rent nothing",
         json_schema_extra={"allowed": "a list of entries with `provider`, and with `gpu`, `gpus`, `spot`, `disk_gb`, "
-                           "`max_dollars_per_hour`, `max_nodes` as needed"},
+                           "`max_dollars_per_hour`, `max_nodes`, `min_cores_per_gpu` as needed"},
     )  # fmt: skip
     max_nodes: int = Field(default=8, ge=0, le=1000, description="maximum number of rented machines at the same time")
     max_dollars_per_hour: float = Field(

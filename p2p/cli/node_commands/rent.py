@@ -1,8 +1,11 @@
 """`ringrift-p2p rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
 
+import re
+import shlex
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,9 +24,9 @@ from p2p.cli.target_node import (
 if TYPE_CHECKING:
     from managers.rental.cost_report import CostReport
     from managers.rental.ledger import Ledger
+    from p2p.cli.node_commands.rent_preview import SettingsLoader
     from p2p.rental.ledger_file import LedgerFile
     from ringrift_core.config.loading import LoadedSettings
-    from ringrift_core.config.schema import Settings
 
 POLL_S = 5.0
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
@@ -40,7 +43,21 @@ EndOption = Annotated[
     ),
 ]
 DryRunOption = Annotated[
-    bool, typer.Option("--dry-run", help="Only show the expected cost, duration and load of the plan in FILE.")
+    bool,
+    typer.Option(
+        "--dry-run", help="Only show the games, the expected cost and load, and anything that would prevent renting."
+    ),
+]
+BudgetOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="DOLLARS",
+        help="Allow this much more spending from now, and choose machines for it. A restart does not renew it.",
+    ),
+]
+AdvertiseOption = Annotated[
+    str | None,
+    typer.Option(metavar="HOST:PORT", help="Public address at which rented machines reach the node that this starts."),
 ]
 
 
@@ -51,127 +68,125 @@ def rent(
     data_dir: FolderOption = None,
     as_json: RawJsonOption = False,
     dry_run: DryRunOption = False,
+    budget: BudgetOption = None,
+    advertise: AdvertiseOption = None,
 ) -> None:
-    """Rent machines for the cluster as set in a file, or show what is rented.
+    """Rent machines for the cluster with a budget or as set in a file, or show what is rented.
 
-    The command first shows the expected cost, duration and load. If no node is running here, it starts one with the
-    settings in the file and keeps this machine awake, until Ctrl-C. Rented machines keep running until the work or the
-    budget runs out, or for half an hour after losing contact with your nodes.
+    The command first shows the expected cost, duration and load. If no node is running here, it starts one and keeps
+    this machine awake. With --budget, a new cluster improves the bundled nets of all games. Ctrl-C collects the games
+    and destroys the machines; after SIGTERM they keep running for half an hour, so that a service can restart.
 
     A running node takes the machines, the limits and the budget; the command names every other setting that differs.
     What the file does not mention stays as it is.
     """
     from p2p.transport.client.errors import NodeUnreachable
 
-    if dry_run and (file is None or end_all):
-        raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
-    loaded = load_rental_settings(file, data_dir)
+    dollars = None if budget is None else parse_budget(budget)
+    has_plan = not end_all and (file is not None or dollars is not None)
+    if end_all and dollars is not None:
+        raise typer.BadParameter("use either --budget or --end-all")
+    if not has_plan and (dry_run or advertise is not None):
+        option = "--dry-run" if dry_run else "--advertise"
+        raise typer.BadParameter(f"{option} needs a FILE or --budget, and cannot be combined with --end-all")
+    loaded = load_rental_settings(file, data_dir, advertise)
     if url is None and "node.data_dir" in loaded.file_keys:
         data_dir = loaded.settings.node.data_dir
     target = resolve_node_target(url, data_dir)
 
-    effective_settings = loaded
-    if file is not None and not end_all:
-        effective_settings = preview_plan(loaded, target, is_remote=url is not None)
-        current_costs = read_current_costs(loaded, target, is_remote=url is not None)
-        print_cost_forecast(effective_settings, current_costs, as_json=as_json and dry_run, to_stderr=not dry_run)
+    try:
+        costs = destroy_all_via_node(target) if end_all else fetch_costs(target)
+    except NodeUnreachable:
+        if url is not None:
+            raise
+        if end_all:
+            raise typer.Exit(destroy_all_without_node(loaded)) from None
+        if not has_plan:
+            if not print_stored_costs(loaded, as_json=as_json):
+                raise
+            return
+        costs = None
+
+    if costs is None:
+        load = partial(load_rental_settings, file, data_dir, advertise)
+        raise typer.Exit(rent_with_new_node(load, dollars, dry_run=dry_run, as_json=as_json))
+    if has_plan:
+        rent_at_running_node(loaded, target, costs, dollars, dry_run=dry_run, as_json=as_json)
+    else:
+        print_costs(costs, as_json=as_json)
+
+
+def parse_budget(text: str) -> float:
+    """Parse an amount such as 50, 12.50 or $50."""
+    from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX
+
+    amount = re.fullmatch(r"\$?(\d*\.?\d+)", text.strip())
+    if amount is None or not 0 < float(amount[1]) <= ALLOWANCE_DOLLARS_MAX:
+        raise typer.BadParameter(
+            f"--budget is {text!r}; use a number above 0 and up to {ALLOWANCE_DOLLARS_MAX}, such as 50. "
+            "A shell turns an unquoted $50 into 0. To stop renting, use --end-all"
+        )
+    return float(amount[1])
+
+
+def rent_with_new_node(load: "SettingsLoader", dollars: float | None, *, dry_run: bool, as_json: bool) -> int:
+    """Show the forecast, then start a node that rents. Return the exit code."""
+    from p2p.cli.node_commands.rent_preview import preview_stopped_node, print_preview
+
+    preview = preview_stopped_node(load, dollars)
+    print_preview(preview, dry_run=dry_run, as_json=as_json)
+    return 0 if dry_run else run_machine_renter_node(preview.loaded, as_json=as_json, dollars=dollars)
+
+
+def rent_at_running_node(
+    loaded: "LoadedSettings",
+    target: NodeTarget,
+    costs: "CostReport",
+    dollars: float | None,
+    *,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Show the forecast, then send the plan and the budget to the node whose present `costs` are given."""
+    import uuid
+
+    from p2p.cli.node_commands.rent_preview import preview_running_node, print_preview
+
+    preview = preview_running_node(loaded, target, costs, dollars)
+    print_preview(preview, dry_run=dry_run, as_json=as_json)
     if dry_run:
         return
 
-    try:
-        if end_all:
-            costs = destroy_all_via_node(target)
-        elif file is None or not loaded.settings.rental.mentioned:
-            costs = fetch_costs(target)
-        else:
-            rental = loaded.settings.rental
-            plan = rental.model_dump(mode="json", include=set(rental.mentioned))
-            costs = fetch_costs(target, "/admin/budget", "POST", plan)
-            warn_keep_awake(effective_settings, "the node was already running, so this command does not prevent sleep")
-    except NodeUnreachable:
-        if url is not None or (file is None and not end_all):
-            raise
-        code = destroy_all_without_node(loaded) if end_all else run_machine_renter_node(loaded, as_json=as_json)
-        raise typer.Exit(code) from None
-
-    if as_json:
-        typer.echo(costs.model_dump_json())
-    else:
-        from p2p.cli.node_commands.status import make_console
-        from p2p.cli.views.rental_costs import render_costs
-
-        make_console().print(render_costs(costs))
+    rental = preview.loaded.settings.rental
+    body = rental.model_dump(mode="json", include=set(rental.mentioned))
+    if dollars is not None:
+        body |= {"allow_dollars": dollars, "request_id": uuid.uuid4().hex}
+    if body:
+        costs = fetch_costs(target, "/admin/budget", "POST", body)
+        effective = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
+        warn_keep_awake(effective, "the node was already running, so this command does not prevent sleep")
+        typer.echo("note: the node keeps renting after this command; `ringrift-p2p rent --end-all` stops it", err=True)
+    print_costs(costs, as_json=as_json)
 
 
-def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
+def load_rental_settings(
+    file: Path | None, data_dir: Path | None, advertise: str | None = None, profile: str | None = None
+) -> "LoadedSettings":
     """Load the settings for a node that rents. By default it listens on all interfaces and has an admin token."""
     from p2p.auth.token_credentials import ADMIN_VARIABLE
     from p2p.cli.commands.loop import load_cli_settings
     from ringrift_core.config.environment import copy_environment, read_secret
     from ringrift_core.config.loading import DEFAULT
 
-    folder_override = {} if data_dir is None else {"node.data_dir": str(data_dir)}
-    loaded = load_cli_settings(file, None, [], folder_override, None)
+    flags = {} if data_dir is None else {"node.data_dir": str(data_dir)}
+    if advertise is not None:
+        flags["node.advertise"] = advertise
+    loaded = load_cli_settings(file, profile, [], flags, None)
     node = loaded.settings.node
     rental_defaults = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
     if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, copy_environment()) is None:
         rental_defaults["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
-    return load_cli_settings(file, None, [], {**folder_override, **rental_defaults}, None)
-
-
-def preview_plan(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "LoadedSettings":
-    """Return the settings with which machines will be rented, and print where they differ from the file."""
-    from managers.rental.plan_edits import describe_plan_values, find_plan_differences
-    from p2p.transport.client.errors import NodeUnreachable
-
-    for remark in loaded.remarks:
-        typer.echo(f"note: {remark}", err=True)
-    try:
-        settings = _preview_running_node(loaded, target)
-    except NodeUnreachable:
-        if is_remote:
-            raise
-        settings = _preview_stopped_node(loaded)
-
-    file_plan = loaded.settings.rental.plan
-    plan = settings.rental.plan
-    conflicts = find_plan_differences(file_plan, plan)
-    if conflicts:
-        typer.echo(
-            f"warning: keeping {describe_plan_values(plan, conflicts)}, which an admin has set; to apply the file's "
-            "values, run this command again while the node is running",
-            err=True,
-        )
-    if omitted := [name for name in find_plan_differences(plan, file_plan) if name not in conflicts]:
-        typer.echo(f"note: keeping {describe_plan_values(plan, omitted)}, which the file does not mention", err=True)
-    return replace(loaded, settings=settings)
-
-
-def _preview_running_node(loaded: "LoadedSettings", target: NodeTarget) -> "Settings":
-    from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
-
-    node_settings = fetch_node_settings(target)
-    rental = loaded.settings.rental
-    warn_unapplied(loaded, node_settings, applied={f"rental.{name}" for name in rental.mentioned})
-    # The forecast sends this user's API keys to the providers' URLs, so those never come from another process.
-    values = {name: node_settings.get(f"rental.{name}") for name, _ in rental}
-    numbers = {name: value for name, value in values.items() if isinstance(value, int | float)}
-    rental = rental.model_copy(update={**numbers, **dict(fetch_costs(target).plan), **rental.mentioned})
-    return loaded.settings.model_copy(update={"rental": rental, "games": node_settings["games"]})
-
-
-def _preview_stopped_node(loaded: "LoadedSettings") -> "Settings":
-    import asyncio
-
-    from managers.rental.plan_edits import apply_plan_for_rent
-    from ringrift_core.errors import StorageError
-
-    rental = loaded.settings.rental
-    with suppress(StorageError):  # `read_current_costs` reports it
-        ledger = asyncio.run(open_ledger_file(loaded).read())
-        if ledger is not None:
-            rental = rental.model_copy(update=dict(apply_plan_for_rent(ledger, rental.plan).plan))
-    return loaded.settings.model_copy(update={"rental": rental})
+    return load_cli_settings(file, profile, [], {**flags, **rental_defaults}, None)
 
 
 def fetch_costs(
@@ -183,25 +198,44 @@ def fetch_costs(
     return parse_response(CostReport, call_node(target, path, method, body))
 
 
-def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
-    """Return what the cluster has rented and spent, from its running node or else from the ledger on this disk."""
+def print_costs(costs: "CostReport", *, as_json: bool) -> None:
+    """Print the spending and the machines."""
+    if as_json:
+        typer.echo(costs.model_dump_json())
+    else:
+        from p2p.cli.node_commands.status import make_console
+        from p2p.cli.views.rental_costs import render_costs
+
+        make_console().print(render_costs(costs))
+
+
+def print_stored_costs(loaded: "LoadedSettings", *, as_json: bool) -> bool:
+    """Print the ledger of a stopped node. Return False if it has none."""
     import asyncio
 
-    from managers.rental.cost_report import CostReport, build_cost_report
-    from p2p.transport.client.errors import NodeUnreachable
-    from ringrift_core.errors import StorageError
+    from managers.rental.cost_report import build_stored_cost_report
 
-    try:
-        return fetch_costs(target)
-    except NodeUnreachable:
-        if is_remote:
-            raise
-    try:
-        ledger = asyncio.run(open_ledger_file(loaded).read())
-    except StorageError as error:  # the node must still start, to end the machines
-        typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
-        return CostReport()
-    return CostReport() if ledger is None else build_cost_report(ledger, "", (), ledger.charged_at, nothing_left=False)
+    ledger = asyncio.run(open_ledger_file(loaded).read())
+    if ledger is None:
+        return False
+    print_costs(build_stored_cost_report(ledger), as_json=as_json)
+    warn_machines_left(loaded, ledger)
+    return True
+
+
+def warn_machines_left(loaded: "LoadedSettings", ledger: "Ledger | None") -> None:
+    """If a stopped node's ledger has machines, say what they cost and how to destroy them."""
+    if ledger is None or not ledger.rentals:
+        return
+    count = len(ledger.rentals)
+    machines = "1 rented machine" if count == 1 else f"{count} rented machines"
+    folder = shlex.quote(str(loaded.settings.node.data_dir.absolute()))
+    typer.echo(
+        f"warning: {machines} may still be billed, at {ledger.running_hourly_price:.2f} dollars per hour. "
+        f"Machines shut down after {loaded.settings.rental.lost_minutes} minutes without their cluster. "
+        f"To destroy them now, run: ringrift-p2p rent --end-all --data-dir {folder}",
+        err=True,
+    )
 
 
 def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
@@ -210,21 +244,6 @@ def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     from p2p.rental.ledger_file import LedgerFile
 
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
-
-
-def print_cost_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: bool, to_stderr: bool) -> None:
-    """Print what the plan in the settings is expected to cost."""
-    import asyncio
-
-    from p2p.cli.views.rental_costs import format_forecast
-    from p2p.rental.cost_forecast import forecast_at_live_prices
-    from p2p.rental.providers.api_keys import read_api_keys
-    from ringrift_core.config.environment import copy_environment
-
-    settings = loaded.settings
-    api_keys = read_api_keys(copy_environment())
-    forecast = asyncio.run(forecast_at_live_prices(settings.rental, len(settings.games), api_keys, costs))
-    typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
 
 def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
@@ -236,25 +255,35 @@ def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
     )
 
 
-def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
-    """Run a node that rents, in the foreground. Returns the exit code."""
+def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool, dollars: float | None = None) -> int:
+    """Run a node that rents, in the foreground, with the `dollars` of --budget. Returns the exit code."""
     import asyncio
 
     from p2p.cli.commands.loop import run_foreground_node
+    from p2p.node.foreground_rental import accompany_rental
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.stopped_node import save_plan_for_next_start
+    from ringrift_core.errors import StorageError
 
-    asyncio.run(save_plan_for_next_start(open_ledger_file(loaded), loaded.settings.rental.plan))
+    ledger_file = open_ledger_file(loaded)
+    if dollars is None:
+        asyncio.run(save_plan_for_next_start(ledger_file, loaded.settings.rental.plan))
     token_file = loaded.settings.node.admin_token_file
     if token_file is not None and not token_file.exists():
         create_admin_token(token_file)
+
+    options = NodeRunOptions(must_listen=True, companion=partial(accompany_rental, dollars=dollars))
     with inhibit_sleep(inhibitor_command()) as problem:
         if problem:
             warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")
         else:
             typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
-        return run_foreground_node(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
+        try:
+            return run_foreground_node(loaded, options, plain=True, as_json=as_json)
+        finally:
+            with suppress(StorageError, OSError):  # the node has reported a damaged ledger; the terminal may be closed
+                warn_machines_left(loaded, asyncio.run(ledger_file.read()))
 
 
 def create_admin_token(path: Path) -> None:

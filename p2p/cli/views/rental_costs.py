@@ -1,13 +1,14 @@
 """Renders the costs of rented machines for a terminal."""
 
 from collections import Counter
+from datetime import UTC, datetime
 from math import ceil
 from typing import TYPE_CHECKING
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.rental.cost_report import CostReport
+from managers.rental.cost_report import CostReport, explain_rental_end
 from managers.state.printable_line import one_line
 from p2p.cli.views.responsive_table import TerminalTable
 
@@ -44,6 +45,12 @@ def format_cost_summary(costs: CostReport) -> list[str]:
         f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "
         f"{len(costs.machines)} of at most {plan.max_nodes} machines",
     ]
+    if costs.stored_at is not None:
+        stored_at = datetime.fromtimestamp(costs.stored_at, UTC).astimezone()
+        age = f" from {stored_at:%Y-%m-%d %H:%M}" if costs.stored_at else ""
+        lines.insert(0, f"no node is running; this is its ledger{age}")
+    if costs.end_all_lifted:
+        lines.append("the earlier --end-all is cancelled, so renting resumes")
     if costs.traffic_dollars:
         lines.append(
             f"traffic: {costs.traffic_dollars:.2f} of the dollars spent; it adds about "
@@ -51,7 +58,9 @@ def format_cost_summary(costs: CostReport) -> list[str]:
         )
     if costs.nothing_left:
         lines.append("the providers confirm that no machines are left")
-    if costs.waits:
+    if end_reason := explain_rental_end(costs):
+        lines.append(f"renting has ended with {costs.unspent_dollars:.2f} dollars unspent: {end_reason}")
+    elif costs.waits:
         lines.append(f"not renting more machines: {costs.waits}")
     lines += [f"would rent: {count} x {offer}" for offer, count in Counter(costs.would_rent).items()]
     lines += [f"trouble: {problem}" for problem in costs.troubles]
@@ -62,8 +71,12 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
     """Return the expected machines, cost, duration and load."""
     owner = forecast.owner
     notes = [f"note:      {one_line(note)}" for note in forecast.notes]
+    notes += [f"blocked:   {one_line(blocker)}" for blocker in forecast.blockers]
+    if forecast.games:
+        notes.insert(0, f"games:     {', '.join(forecast.games)}")
     if not forecast.machines:
         return ["machines:  none will be rented now", *notes]
+    condition = ", but none while renting is blocked" if forecast.blockers else ""
     duration = "nothing is rented until rental.budget_dollars is set"
     if forecast.hours is not None:
         duration = (
@@ -72,7 +85,7 @@ def format_forecast(forecast: "CostForecast") -> list[str]:
         )
     return [
         f"machines:  {forecast.machines} of at most {forecast.max_nodes}, ordered in about "
-        f"{ceil(forecast.ordering_minutes)} min",
+        f"{ceil(forecast.ordering_minutes)} min{condition}",
         f"cost:      {forecast.dollars_per_hour:.2f} dollars per hour, plus about "
         f"{forecast.traffic_dollars_per_hour:.2f} for traffic",
         f"duration:  {duration}",

@@ -24,7 +24,7 @@ def read_stopped_node_state(paths: NodeFolder) -> tuple[ClusterState, int, tuple
         state, version, _ = replay_log(store)
         return state, version, ()
 
-    log = read_log_folder(DiskFolder(paths.log))
+    log = read_log_folder(DiskFolder(paths.log)) if paths.log.exists() else None
     if log is None:
         copy = read_state_copy(paths.state_copy)
         return (machine.initial(), 0, ()) if copy is None else (machine.load(copy.content), copy.version, ())

@@ -163,6 +163,8 @@ class VastProvider:
             filters["cuda_max_good"] = {"gte": CUDA_MIN}
             filters["compute_cap"] = {"gte": round(CAPABILITY_SCALE * provider.COMPUTE_CAPABILITY_MIN)}
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * provider.GPU_MEMORY_GB_MIN)}
+        if search.cores_min:
+            filters["cpu_cores_effective"] = {"gte": search.cores_min}
         if search.gpu:
             filters["gpu_name"] = _gpu_name_filter(search.gpu)
 

@@ -136,7 +136,10 @@ class Owner:
     async def cost_report(self) -> CostReport | None:
         """What `rent` prints; None while no node runs."""
         done = await self._type("rent", "--json")
-        return CostReport.model_validate_json(done.stdout) if done.returncode == 0 else None
+        if done.returncode != 0:
+            return None
+        costs = CostReport.model_validate_json(done.stdout)
+        return costs if costs.stored_at is None else None
 
     async def end_all(self) -> str:
         """What `rent --end-all` prints; the file has the address of the provider, where no node knows it."""

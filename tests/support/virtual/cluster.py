@@ -69,7 +69,7 @@ class VirtualCluster(ProcessCluster):
 
     # ---- starting and stopping ----
 
-    def start(self, name, peers=(), *own, environment=None):
+    def start(self, name, peers=(), *own, environment=None, companion=None, display=None):
         assert name not in self.processes, f"{name} is already running"
         self.machines[name].environment = dict(environment or {})
         overrides = dict(map(parse_override, (*self.settings, *own)))
@@ -78,9 +78,9 @@ class VirtualCluster(ProcessCluster):
             overrides["node.peers"] = ",".join(f"127.0.0.1:{self.ports[peer]}" for peer in peers)
         loaded = load_settings(overrides=overrides, environment=self.machines[name].environment)
         self._shutdowns[name] = ShutdownState()
-        options = running.NodeRunOptions(must_listen=True)
+        options = running.NodeRunOptions(must_listen=True, companion=companion)
         main = running._run_until_stopped(
-            self._shutdowns[name], loaded.settings, options, NullDisplay(), loaded.provenance
+            self._shutdowns[name], loaded.settings, options, display or NullDisplay(), loaded.provenance
         )
         self.processes[name] = self.scheduler.spawn(name, main)
 
@@ -101,8 +101,11 @@ class VirtualCluster(ProcessCluster):
         self.start(name, (), *own, environment=environment)
         return name
 
+    def send_signal(self, name, number):
+        self.processes[name].call_soon_threadsafe(self._shutdowns[name].handle_signal, number, NullDisplay())
+
     def stop(self, name):
-        self.processes[name].call_soon_threadsafe(self._shutdowns[name].handle_signal, signal.SIGTERM, NullDisplay())
+        self.send_signal(name, signal.SIGTERM)
         if error := self.wait_for_exit(name):
             raise error
 

@@ -26,3 +26,12 @@ def test_the_inhibitor_ends_with_the_block(tmp_path):
 def test_a_failure_is_explained(command, reason):
     with inhibit_sleep(command) as problem:
         assert reason in problem
+
+
+@pytest.mark.parametrize(("version", "warns"), [("systemd 255 (255.4)", True), ("", True), ("systemd 257", False)])
+def test_an_old_systemd_does_not_block_automatic_suspend(tmp_path, version, warns):
+    program = tmp_path / "systemd-inhibit"
+    program.write_text(f'#!/bin/sh\n[ "$1" = --version ] && echo "{version}" || exec "$@"\n')
+    program.chmod(0o755)
+    with inhibit_sleep([str(program)]) as problem:
+        assert "automatic suspend" in problem if warns else problem == ""

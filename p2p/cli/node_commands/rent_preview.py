@@ -1,0 +1,306 @@
+"""What `rent` finds out before it orders: the plan that will apply, the games, and everything that prevents renting.
+
+The dry run and the real command print the same preview. Building it changes neither the cluster nor its folder.
+"""
+
+import asyncio
+import socket
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+import typer
+
+from managers.machine.node_folder import NodeFolder
+from managers.machine.resource_monitor import explain_low_memory
+from managers.rental import plan_edits
+from managers.rental.cost_report import CostReport, build_stored_cost_report, explain_rental_end
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_storage import read_ledger
+from managers.rental.provider import ProviderError
+from managers.runtime.clock import SteadyClock
+from managers.runtime.live_settings import resolve_settings
+from managers.state.cluster_state import ClusterState
+from p2p.auth.token_credentials import SecretToken
+from p2p.cli.target_node import NodeTarget, call_node, parse_json_object
+from p2p.cli.unapplied_settings import fetch_node_settings, warn_unapplied
+from p2p.cli.views.rental_costs import format_forecast
+from p2p.membership.addresses.advertised import advertised_addresses
+from p2p.membership.join.bootstrap import list_voter_contacts
+from p2p.membership.repair.stored_state import read_stopped_node_state
+from p2p.rental.cluster_access import NO_SOURCE, describe_unreachable, is_reachable_from_provider
+from p2p.rental.cost_forecast import OFFERS_S, forecast_at_live_prices
+from p2p.rental.providers.api_keys import API_KEY_VARIABLES, read_api_keys
+from p2p.rental.providers.provider_factory import open_provider_client
+from p2p.rental.source_package import build_source_package
+from ringrift_core.config.address_parsing import NODE_PORT
+from ringrift_core.config.environment import copy_environment
+from ringrift_core.config.loading import COMMAND_LINE, DEFAULT, LoadedSettings
+from ringrift_core.config.rental_section import RentalPlan, RentalSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.settings_catalog import get_setting
+from ringrift_core.errors import RingriftError, StorageError
+
+NEW_CLUSTER_PROFILE = "improve"
+EMPTY_LEDGER = Ledger(cluster="0" * 8, node="preview")
+HALTED = "the cluster is halted; run `ringrift loop --resume`"
+
+SettingsLoader = Callable[[str | None], LoadedSettings]  # loads the command's settings, with a profile if one is named
+
+
+@dataclass(frozen=True, slots=True)
+class RentPreview:
+    """What a `rent` command is about to do."""
+
+    loaded: LoadedSettings  # the settings that the command applies
+    rental: RentalSettings  # the rental settings that will then be in force
+    games: tuple[str, ...]  # without paused ones
+    costs: CostReport
+    blockers: tuple[str, ...]
+    is_new_budget: bool  # only a new --budget is refused when blocked; a restarted node must manage its machines
+
+
+def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None:
+    """Print the forecast at live prices. Raise RingriftError if a new budget is blocked, unless this is a dry run."""
+    keys = read_api_keys(copy_environment())
+    has_user_entries = bool(preview.loaded.settings.rental.machines)
+    forecasting = forecast_at_live_prices(
+        preview.rental, len(preview.games), keys, preview.costs, explain_each_entry=has_user_entries
+    )
+    forecast = asyncio.run(forecasting)
+
+    blockers = list(preview.blockers)
+    if not preview.games:
+        blockers.append("all games are paused; run `ringrift-p2p config unset paused_games`")
+    if preview.is_new_budget and not forecast.machines:
+        blockers.append("no machine fits the budget and the limits; see the notes above")
+    if preview.is_new_budget or dry_run:
+        blockers += asyncio.run(_check_accounts(preview.rental, keys))
+
+    forecast = forecast.model_copy(update={"games": preview.games, "blockers": tuple(blockers)})
+    if dry_run and as_json:
+        typer.echo(forecast.model_dump_json())
+    else:
+        typer.echo("\n".join(format_forecast(forecast)), err=not dry_run)
+    if blockers and preview.is_new_budget and not dry_run:
+        raise RingriftError("nothing was ordered; fix what is blocking the rental, then run the command again")
+
+
+async def _check_accounts(rental: RentalSettings, keys: Mapping[str, SecretToken]) -> list[str]:
+    """Return the errors of the plan's provider accounts, unless one of them works."""
+    errors = []
+    for name in sorted(keys.keys() & {request.provider for request in rental.machines}):
+        account = open_provider_client(name, keys[name], SteadyClock(), rental.provider_urls[name])
+        try:
+            async with account as provider, asyncio.timeout(OFFERS_S):
+                await provider.list_machines()
+        except ProviderError as error:
+            errors.append(f"cannot list your machines at {name} ({error}); check {API_KEY_VARIABLES[name]}")
+        except TimeoutError:  # a long list takes minutes, so this does not show that the account is unusable
+            typer.echo(f"warning: could not check your account at {name} within {OFFERS_S:g} s", err=True)
+            return []
+        else:
+            return []
+    return errors
+
+
+# ---- a node is running ----
+
+
+def preview_running_node(
+    loaded: LoadedSettings, target: NodeTarget, costs: CostReport, dollars: float | None
+) -> RentPreview:
+    """Preview sending the file's plan and the `dollars` of --budget to a node, and print what will not be applied."""
+    node_settings = fetch_node_settings(target)
+    warn_unapplied(loaded, node_settings, applied={f"rental.{name}" for name in loaded.settings.rental.mentioned})
+    has_address_flag = loaded.provenance["node.advertise"] == COMMAND_LINE
+    if has_address_flag and loaded.settings.node.advertise != node_settings.get("node.advertise"):
+        typer.echo("warning: --advertise is not applied to the running node; stop the node first", err=True)
+
+    plan = costs.plan
+    if dollars is not None:
+        loaded = _drop_budget_setting(loaded)
+        known = {"plan": plan, "past_dollars": costs.dollars, "allowance": costs.allowance}
+        ledger = EMPTY_LEDGER.model_copy(update=known)
+        plan = plan_edits.grant_allowance(ledger, dollars, costs.providers or API_KEY_VARIABLES, now=0.0).plan
+
+    # The forecast sends this user's API keys to the providers' URLs, so those never come from another process.
+    rental = loaded.settings.rental
+    values = {name: node_settings.get(f"rental.{name}") for name, _ in rental}
+    numbers = {name: value for name, value in values.items() if isinstance(value, int | float)}
+    rental = rental.model_copy(update={**numbers, **dict(plan), **rental.mentioned})
+    _print_plan_notes(loaded, rental.plan, dollars)
+
+    blockers = list(_find_running_node_blockers(costs, rental, str(node_settings["node.node_id"])))
+    if dollars is not None and costs.providers is None:
+        blockers.append("the node's release does not support --budget; upgrade it, or use a plan file")
+    if parse_json_object(call_node(target, "/status")).get("halt"):
+        blockers.append(HALTED)
+    game_settings = {name: node_settings.get(name, ()) for name in ("games", "paused_games")}
+    games = _list_active_games(loaded.settings.model_copy(update=game_settings))
+    return RentPreview(loaded, rental, games, costs, tuple(blockers), is_new_budget=dollars is not None)
+
+
+def _find_running_node_blockers(costs: CostReport, plan: RentalPlan, node: str) -> Iterator[str]:
+    has_active_renter = costs.useful_nodes is not None
+    if has_active_renter and costs.node != node:
+        yield f"{costs.node} rents the machines for this cluster; run the command there"
+    if costs.providers is not None:
+        yield from _find_missing_key(plan, costs.providers)
+    if costs.join_problem:
+        yield costs.join_problem
+
+
+# ---- no node is running ----
+
+
+def preview_stopped_node(load: SettingsLoader, dollars: float | None) -> RentPreview:
+    """Preview starting a node with the file's plan and the `dollars` of --budget."""
+    loaded = load(None)
+    folder = NodeFolder(loaded.settings.node.data_dir.absolute())
+    try:
+        state, _, _ = read_stopped_node_state(folder)
+    except StorageError as error:  # the node must still start, since it may recover the state from its peers
+        typer.echo(f"warning: the forecast leaves out the cluster's settings: {error}", err=True)
+        state = ClusterState()
+    else:
+        if dollars is not None:
+            loaded = _choose_profile(loaded, load, state)
+
+    keys = read_api_keys(copy_environment())
+    blockers = []
+    try:
+        ledger = read_ledger(folder.rental) or EMPTY_LEDGER
+    except StorageError as error:  # the node must still start, to end the machines
+        blockers.append(f"the earlier spending is unknown ({error}); set a budget again while the node is running")
+        ledger = EMPTY_LEDGER.model_copy(update={"start_budget": dollars})
+
+    # Apply the command to a copy of the ledger.
+    is_new_budget = False
+    if dollars is None:
+        ledger = plan_edits.apply_plan_for_rent(ledger, loaded.settings.rental.plan)
+    else:
+        loaded = _drop_budget_setting(loaded)
+        is_new_budget = not plan_edits.is_budget_restart(ledger, dollars)
+        file_plan = loaded.settings.rental.plan
+        ledger = plan_edits.apply_budget_at_start(ledger, dollars, file_plan, keys or API_KEY_VARIABLES, now=0.0)
+        if not is_new_budget:
+            typer.echo(
+                f"note: a restart does not renew --budget; {ledger.unspent_dollars:.2f} dollars remain", err=True
+            )
+    _print_plan_notes(loaded, ledger.plan, dollars)
+
+    settings = loaded.settings
+    costs = build_stored_cost_report(ledger)
+    if reason := explain_rental_end(costs):
+        blockers.append(f"renting has ended ({reason}); to rent again, repeat this command while the node is running")
+    blockers += _find_missing_key(ledger.plan, keys)
+    blockers += _find_join_blockers(settings, state, keys or API_KEY_VARIABLES)
+    blockers += _find_start_blockers(settings, state)
+    rental = settings.rental.model_copy(update=dict(ledger.plan))
+    return RentPreview(loaded, rental, _predict_games(settings, state), costs, tuple(blockers), is_new_budget)
+
+
+def _choose_profile(loaded: LoadedSettings, load: SettingsLoader, state: ClusterState) -> LoadedSettings:
+    """Use NEW_CLUSTER_PROFILE for a new cluster, unless the user has chosen a profile.
+
+    An existing cluster gets it only if that changes nothing. Its node then does not report the values as omitted.
+    """
+    if loaded.provenance["profile"] != DEFAULT:
+        return loaded
+    with_profile = load(NEW_CLUSTER_PROFILE)
+    if not state.members:
+        return loaded if loaded.settings.node.peers else with_profile
+
+    in_force = resolve_settings(loaded.settings, state)
+    keys = [key for key, source in with_profile.provenance.items() if source == f"profile {NEW_CLUSTER_PROFILE}"]
+    is_unchanged = all(get_setting(with_profile.settings, key) == get_setting(in_force, key) for key in keys)
+    return with_profile if is_unchanged else loaded
+
+
+def _predict_games(settings: Settings, state: ClusterState) -> tuple[str, ...]:
+    """List the active games after a start, at which local settings replace all but those of an admin."""
+    origin = None if state.settings is None else state.settings.origins.get("games")
+    prefer_local = origin is None or origin.source.is_from_node
+    return _list_active_games(resolve_settings(settings, state, prefer_local=prefer_local))
+
+
+def _find_join_blockers(settings: Settings, state: ClusterState, providers: Collection[str]) -> Iterator[str]:
+    """Yield why rented machines could not reach the node that is about to start, or not download RingRift from it."""
+    port = settings.node.port or NODE_PORT
+    addresses = list(advertised_addresses(settings.node.model_copy(update={"port": port}), reached=None))
+    contacts = list_voter_contacts(state)
+    if len(contacts) > 1:  # machines can join through any voter
+        addresses += [contact.address for contact in contacts if contact.address not in addresses]
+
+    apis = [settings.rental.provider_urls[provider] for provider in providers]
+    if not any(is_reachable_from_provider(address, apis) for address in addresses):
+        remedy = (
+            f"open or forward port {port} to this machine, and pass its public address as --advertise HOST:PORT "
+            "(node.advertise), or run the command on a server that has one"
+        )
+        yield describe_unreachable(addresses, remedy)
+    if settings.rental.source is None:
+        try:
+            build_source_package()
+        except StorageError as error:
+            yield NO_SOURCE.format(why=error)
+
+
+def _find_start_blockers(settings: Settings, state: ClusterState) -> Iterator[str]:
+    """Yield why the node could not start, or would have no work for machines."""
+    node = settings.node
+    family = socket.AF_INET6 if ":" in node.host else socket.AF_INET
+    try:
+        socket.create_server((node.host, node.port), family=family).close()
+    except OSError as error:
+        yield f"cannot listen on port {node.port} ({error.strerror}); free it, or set node.host and node.port"
+    if (refusal := explain_low_memory(settings)) is not None:
+        yield refusal
+    if state.halt is not None:
+        yield HALTED
+
+
+# ---- both cases ----
+
+
+def _drop_budget_setting(loaded: LoadedSettings) -> LoadedSettings:
+    """Remove `rental.budget_dollars` from the settings, since --budget takes precedence."""
+    rental = loaded.settings.rental
+    if "budget_dollars" not in rental.mentioned:
+        return loaded
+    values = {name: getattr(rental, name) for name in rental.model_fields_set - {"budget_dollars"}}
+    settings = loaded.settings.model_copy(update={"rental": RentalSettings(**values)})
+    remark = "rental.budget_dollars is ignored, because --budget is given"
+    return replace(loaded, settings=settings, remarks=(*loaded.remarks, remark))
+
+
+def _print_plan_notes(loaded: LoadedSettings, plan: RentalPlan, dollars: float | None) -> None:
+    """Print the remarks on the settings, and where the plan that will apply differs from theirs."""
+    for remark in loaded.remarks:
+        typer.echo(f"note: {remark}", err=True)
+    file_plan = loaded.settings.rental.plan
+    conflicts = plan_edits.find_plan_differences(file_plan, plan)
+    if conflicts:
+        typer.echo(
+            f"warning: keeping {plan_edits.describe_plan_values(plan, conflicts)}, which an admin has set; to apply "
+            "the file's values, run this command again while the node is running",
+            err=True,
+        )
+
+    omitted = [name for name in plan_edits.find_plan_differences(plan, file_plan) if name not in conflicts]
+    values = plan_edits.describe_plan_values(plan, omitted)
+    if omitted and dollars is None:
+        typer.echo(f"note: keeping {values}, which the file does not mention", err=True)
+    elif omitted:
+        typer.echo(f"note: using {values}", err=True)
+
+
+def _find_missing_key(plan: RentalPlan, providers_with_key: Collection[str]) -> Iterator[str]:
+    planned = dict.fromkeys(request.provider for request in plan.machines)
+    if planned and planned.keys().isdisjoint(providers_with_key):
+        variables = " or ".join(API_KEY_VARIABLES[provider] for provider in planned)
+        yield f"the node has no API key for these machines; start it with {variables} set"
+
+
+def _list_active_games(settings: Settings) -> tuple[str, ...]:
+    return tuple(game for game in settings.games if game not in settings.paused_games)

@@ -1,0 +1,142 @@
+"""`ringrift-p2p rent` up to the start of its node, with a provider in this process."""
+
+import asyncio
+import json
+import socket
+import time
+from contextlib import nullcontext
+
+import pytest
+
+from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger_storage import write_ledger
+from managers.rental.provider import ProviderError
+from p2p.cli.node import main
+from p2p.node.running import run_embedded_node
+from ringrift_core.config.loading import load_settings
+from tests.clouds.account import Account
+from tests.clouds.market import Host, Market
+from tests.clouds.provider_server import KEY
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.system.cli_runner import run_cli
+from tests.support.virtual.rental import UNUSED_URL
+from tests.unit.managers.rental.ledger_harness import LedgerHarness
+
+URLS = dict.fromkeys(("rental.vast_url", "rental.runpod_url", "rental.source"), UNUSED_URL)
+PRIVATE = ("--advertise", "192.168.1.7:8770")  # only named; no node starts
+
+
+class RentCommand:
+    def __init__(self, folder):
+        self.file = folder / "plan.yaml"
+        self.data_dir = folder / "data"
+        self.settings = {"node.host": "127.0.0.1", "node.port": 0, **URLS}
+        self.started_with = None
+
+    def __call__(self, *words):
+        self.file.write_text(json.dumps(self.settings))
+        return run_cli("rent", self.file, "--data-dir", self.data_dir, *words, command=main)
+
+    def forecast(self, *words):
+        return json.loads(self("--dry-run", "--json", "--budget", 50, *words).stdout)
+
+    def record_start(self, loaded, **_):
+        self.started_with = loaded.settings
+        return 0
+
+
+@pytest.fixture
+def rent(tmp_path, monkeypatch):
+    command = RentCommand(tmp_path)
+    account = nullcontext(Account(Market([Host("good", 0.4), Host("two-cores", 0.1, cores=2)], time.time)))
+    for module in ("p2p.rental.cost_forecast", "p2p.rental.service", "p2p.cli.node_commands.rent_preview"):
+        monkeypatch.setattr(f"{module}.open_provider_client", lambda *_: account)
+    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", command.record_start)
+    monkeypatch.setenv("VAST_API_KEY", KEY)
+    monkeypatch.delenv("RUNPOD_API_KEY", raising=False)
+    return command
+
+
+def test_a_dry_run_names_the_games_skips_hosts_with_few_cores_and_writes_nothing(rent):
+    forecast = rent.forecast()
+    assert (len(forecast["games"]), forecast["blockers"], forecast["machines"]) == (12, [], 1)
+    assert forecast["dollars_per_hour"] >= 0.4
+    assert not rent.data_dir.exists()
+
+
+def test_the_flag_replaces_the_files_budget_and_a_new_cluster_improves_the_bundled_nets(rent):
+    rent.settings["rental.budget_dollars"] = 400
+    assert "of the 50.00 dollars" in rent("--budget", "$50").stderr
+    assert (rent.started_with.selfplay.bootstrap, rent.started_with.rental.mentioned) == ("expert", {})
+
+
+def test_an_existing_cluster_keeps_its_games(rent, monkeypatch):
+    cluster = StateBuilder()
+    cluster.join()
+    monkeypatch.setattr("p2p.cli.node_commands.rent_preview.read_stopped_node_state", lambda _: (cluster.state, 1, ()))
+    assert rent.forecast()["games"] == ["hex8_2p"]
+
+
+@pytest.mark.parametrize("amount", ["0", "nan", "inf", "-5", "", "1,5", "5e3", "2000000"])
+def test_an_invalid_amount_is_refused(rent, amount):
+    assert (rent(f"--budget={amount}").returncode, rent.started_with) == (2, None)
+
+
+def test_the_dry_run_lists_everything_that_stops_the_real_command(rent, monkeypatch):
+    monkeypatch.delenv("VAST_API_KEY")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        rent.settings |= {"node.port": listener.getsockname()[1], "games": ["hex8_2p"], "paused_games": ["hex8_2p"]}
+        blockers = rent.forecast(*PRIVATE)["blockers"]
+        result = rent("--budget", 50, *PRIVATE)
+    assert (result.returncode, rent.started_with) == (2, None)
+    for remedy, blocker in zip(("VAST_API_KEY", "--advertise", "node.port", "paused_games"), blockers, strict=True):
+        assert remedy in blocker
+        assert blocker in result.stderr
+
+
+def test_a_rejected_key_and_a_tiny_budget_are_refused(rent, monkeypatch):
+    async def reject(_account):
+        raise ProviderError("invalid key")
+
+    monkeypatch.setattr(Account, "list_machines", reject)
+    result = rent("--budget", 0.05)
+    assert result.returncode == 2
+    assert "invalid key" in result.stderr
+    assert "no machine fits" in result.stderr
+
+
+def test_a_restart_is_never_refused(rent):
+    ledger = LedgerHarness().ledger.model_copy(update={"start_budget": 10.0, "past_dollars": 3.0})
+    write_ledger(NodeFolder(rent.data_dir).rental, ledger)
+    assert "7.00 dollars remain" in rent("--budget", 10, *PRIVATE).stderr
+    assert rent.started_with is not None
+
+
+def test_a_running_node_takes_the_budget_only_if_machines_can_join(rent, monkeypatch):
+    rent.settings["node.disable_local_tasks"] = True
+    monkeypatch.setattr("p2p.rental.renter.Renter.scale_up", lambda _: asyncio.sleep(0))
+
+    async def run():
+        settings = load_settings(overrides={**rent.settings, "node.data_dir": str(rent.data_dir)}).settings
+        async with run_embedded_node(settings):
+            refused = await asyncio.to_thread(rent, "--budget", 50)
+            monkeypatch.setattr("p2p.rental.cluster_access.LiveClusterAdapter.find_join_problem", lambda _: "")
+            return refused, await asyncio.to_thread(rent, "--budget", 50, "--json")
+
+    refused, accepted = asyncio.run(run())
+    assert refused.returncode == 2
+    assert "could reach" in refused.stderr
+    assert "games:     hex8_2p\n" in accepted.stderr
+    assert json.loads(accepted.stdout)["plan"]["budget_dollars"] == 50
+
+
+def test_without_a_node_the_ledger_is_shown(tmp_path):
+    assert run_cli("rent", "--data-dir", tmp_path, command=main).returncode == 3
+    harness = LedgerHarness()
+    harness.join("aa")
+    write_ledger(NodeFolder(tmp_path).rental, harness.ledger)
+    result = run_cli("rent", "--data-dir", tmp_path, command=main)
+    assert result.returncode == 0
+    assert result.stdout.startswith("no node is running; this is its ledger from ")
+    assert "0.50 dollars per hour" in result.stderr
+    assert "--end-all" in result.stderr

@@ -1,0 +1,114 @@
+"""The node that `rent --budget` starts: restarts, signals and the end of its rental."""
+
+import signal
+import time
+from functools import partial
+
+import pytest
+
+from managers.rental.ledger import RentalEndCause, RentalPhase
+from p2p.node.display import NullDisplay
+from p2p.node.foreground_rental import accompany_rental
+from tests.support.virtual.rental import API_KEY, open_market
+
+SETTINGS = ("rental.proof_seconds=4", "rental.lag_seconds=4", "rental.check_seconds=2")
+
+
+class Owner(NullDisplay):
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.market = open_market(cluster)
+        self.output = ""
+
+    def show_message(self, text):
+        self.output += f"{text}\n"
+
+    @property
+    def ledger(self):
+        return self.cluster.nodes["a"].renting.ledger
+
+    def rent(self):
+        self.output = ""
+        companion = partial(accompany_rental, dollars=50.0)
+        self.cluster.start("a", (), *SETTINGS, environment=API_KEY, companion=companion, display=self)
+        self.cluster.wait(lambda: self.cluster.request("a"))
+        time.sleep(3)
+
+    def leave(self, number=signal.SIGINT):
+        self.cluster.send_signal("a", number)
+        assert self.cluster.wait_for_exit("a") is None
+
+    def join_machine(self):
+        (machine,) = self.market.existing()
+        guest = self.cluster.start_guest("a", token=machine.order.environment["RENTAL_TOKEN"])
+        self.cluster.wait(lambda: self.ledger.rentals[machine.order.name].phase is RentalPhase.JOINED)
+        return guest
+
+
+@pytest.fixture
+def owner(cluster):
+    owner = Owner(cluster)
+    owner.rent()
+    cluster.wait(owner.market.existing)
+    return owner
+
+
+@pytest.mark.parametrize("how", ["stop", "kill"])
+def test_a_service_that_restarts_keeps_its_machines_and_its_budget(cluster, owner, how):
+    machines = owner.market.existing()
+    getattr(cluster, how)("a")
+    owner.rent()
+    assert owner.market.existing() == machines
+    assert owner.ledger.unspent_dollars < owner.ledger.plan.budget_dollars == 50
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
+def test_a_person_who_leaves_ends_the_rental_and_can_begin_another(cluster, owner, number):
+    owner.leave(number)
+    assert owner.market.existing() == []
+    assert "renting has ended: the rent command was interrupted; no machines are left" in owner.output
+    spent = owner.ledger.spent_dollars
+    owner.rent()
+    assert owner.ledger.plan.budget_dollars == spent + 50 > 50
+    cluster.wait(owner.market.existing)
+
+
+def test_ctrl_c_waits_for_the_handover_unless_it_is_pressed_again(cluster, owner):
+    drained_nodes = set()
+
+    async def drain_forever(_adapter, node):
+        drained_nodes.add(node)
+        return False
+
+    cluster.patch.setattr("p2p.rental.cluster_access.LiveClusterAdapter.drain", drain_forever)
+    guest = owner.join_machine()
+    cluster.send_signal("a", signal.SIGINT)
+    time.sleep(10)
+    assert (drained_nodes, len(owner.market.existing())) == ({guest}, 1)
+    owner.leave()
+    assert owner.market.existing() == []
+
+
+def test_an_end_is_reported_once_and_outlasts_a_restart(cluster, owner):
+    cluster.nodes["a"].renting.renter.ledger = owner.ledger.with_end(RentalEndCause.NO_GAINS, "no gains", time.time())
+    cluster.wait(lambda: "are unspent" in owner.output)
+    cluster.stop("a")
+    owner.rent()
+    time.sleep(10)
+    assert owner.output.count("renting has ended: no gains") == 1
+    assert owner.market.existing() == []
+
+
+def test_a_damaged_ledger_does_not_renew_the_budget(cluster, owner):
+    cluster.stop("a")
+    cluster.nodes["a"].local.folder.rental.write_text("{")
+    for _ in range(2):
+        owner.rent()
+        assert owner.ledger.plan.budget_dollars == 0
+        cluster.stop("a")
+
+
+def test_a_response_says_whether_its_request_has_cancelled_end_all(cluster, owner):
+    bodies = ({"end_all": True}, {"end_all": True}, {"max_nodes": 3}, {"max_nodes": 4})
+    lifted = [cluster.request("a", "POST", "/admin/budget", body)["end_all_lifted"] for body in bodies]
+    assert lifted == [False, False, True, False]
