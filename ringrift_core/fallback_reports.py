@@ -19,6 +19,7 @@ class ComputeFallback(StrEnum):
     PRECISION = "FullPrecision"
     BATCH = "SmallerBatch"
     PRIORITY = "NoGpuPriority"
+    ONE_GPU = "OneGpu"  # reported by the node, which grants the GPUs
 
     @property
     def log_extra(self) -> dict[str, str]:

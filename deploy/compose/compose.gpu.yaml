@@ -5,6 +5,7 @@ services:
       args:
         TORCH_BUILD: ${TORCH_BUILD:-cuda}
     cpus: !reset null # selfplay needs cores to keep the GPUs busy
+    shm_size: 1gb # NCCL needs more than the default 64 MB with several GPUs
     deploy:
       resources:
         reservations:

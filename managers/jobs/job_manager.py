@@ -13,7 +13,7 @@ import shutil
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 
 from pydantic import ValidationError
@@ -336,9 +336,11 @@ class JobManager:
             elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(MarkJobStarted(job=name, fence=job.fence))
 
+            self._report_one_gpu_limit(job)
             done = await self._read_reports(running, child, proposer)
             job_exit = await child.wait()
             running.ended = True
+            await self._requeue_if_ranks_failed(running, job_exit)
             self._release_job_gpus(running)
             await self._propose_outcome(running, job_exit, done, proposer)
         finally:
@@ -392,6 +394,25 @@ class JobManager:
     def _requeue_for_gpu(self, running: ActiveJob) -> None:
         running.stop_reason = one_line(f"it needs a GPU, but on {self._identity.node} {self.gpus.unavailable_reason}")
         logger.warning("job %s was returned to the queue: %s", running.job.id, running.stop_reason)
+
+    async def _requeue_if_ranks_failed(self, running: ActiveJob, job_exit: JobExit) -> None:
+        """Let a run that has failed on several GPUs continue on one, without losing an attempt."""
+        if running.stop_reason or self.host.settings.uses_slurm:  # Slurm chooses the GPUs itself
+            return
+        job = running.job
+        error = redact_text(job_exit.error, self.secrets())
+        if not self.gpus.limit_if_ranks_failed(job.id, replace(job_exit, error=error)):
+            return
+
+        self._report_one_gpu_limit(job)
+        if not is_child_task(job.task):  # a helper never resumes, so it fails as usual
+            running.stop_reason = f"it failed on {len(running.gpus)} GPUs, so this node now trains on one: {error}"
+            logger.warning("job %s was returned to the queue: %s", job.id, running.stop_reason)
+            await self._notify_failure(job, running.stop_reason)
+
+    def _report_one_gpu_limit(self, job: Job) -> None:
+        if report := self.gpus.one_gpu_report(job.task):
+            self._on_report(job, report)
 
     async def _start_job_processes(self, running: ActiveJob) -> JobProcess:
         """Start the processes of a job: all of them, or none."""

@@ -18,7 +18,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs import spec as specs
 from ringrift_core.jobs.runtime.gpu_priority import GpuYieldThrottle
-from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
+from ringrift_core.jobs.runtime.lifecycle import ERROR_EXIT_CODE, OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
@@ -168,7 +168,7 @@ def write_log_line(line: str) -> None:
 def print_fatal_error(reason: str) -> int:
     """Print in one line why the job cannot run. Return the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
-    return 2
+    return ERROR_EXIT_CODE
 
 
 def report_oom_or_gpu_error(error: Exception, control: JobControl) -> str:
@@ -178,7 +178,7 @@ def report_oom_or_gpu_error(error: Exception, control: JobControl) -> str:
     if not is_gpu_error(error):
         return NO_MEMORY
     control.emit({"event": "device_failed"})  # nothing more can be computed in this process
-    detail = str(error).splitlines()[0]
+    detail = " ".join(str(error).split())  # NCCL names the cause in its last line
     return f"out of memory: on the GPU: {detail}" if is_memory_error(error) else f"the GPU failed: {detail}"
 
 

@@ -8,7 +8,6 @@ import argparse
 import ctypes
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -30,6 +29,7 @@ from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobControl, exit_wi
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
 PYTHON_M = (sys.executable, "-P", "-m")  # -P: do not import from the current folder
+JOB_MODULE = "ringrift_core.jobs"
 PR_SET_CHILD_SUBREAPER = 36  # prctl(2)
 POLL_S = 0.2  # interval between checks whether the job should stop
 STOP_S = 60.0  # time for all processes to save and exit
@@ -37,8 +37,6 @@ END_S = 10.0  # time for killed processes to disappear
 ERROR_PREFIX = "error: "  # begins the line with which a process reports why it cannot continue
 ENDED_EARLY = "(SIGTERM) received by PID"  # torchrun's message for a rank that had no SIGTERM handler yet
 KILLED = "(SIGKILL) received by PID"
-SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its size is of interest
-NCCL_SHARED_BYTES = 512 << 20  # enough for 8 GPUs: NCCL puts 10 MB there for each connection between two
 REPORTS_MAX = 1024  # capacity of the queue of reports
 
 Report = dict[str, object]
@@ -83,8 +81,10 @@ def is_torchrun_worker() -> bool:
     return "TORCHELASTIC_RUN_ID" in copy_environment()
 
 
-def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
-    """Build the command that runs a job in several processes."""
+def build_torchrun_command(
+    spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE, module: str = JOB_MODULE
+) -> Sequence[str]:
+    """Build the command that runs `python -m MODULE SPEC` in several processes."""
     host = f"[{rendezvous.address}]" if ":" in rendezvous.address else rendezvous.address
     options = [
         *(() if rendezvous.listen_fd is None else (f"--listen-fd={rendezvous.listen_fd}",)),
@@ -94,17 +94,19 @@ def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = 
         f"--node-rank={rendezvous.node_rank}",
         f"--nproc-per-node={processes}",
     ]
-    job = [*PYTHON_M, "ringrift_core.jobs", str(spec)]
+    job = [*PYTHON_M, module, str(spec)]
     return [*PYTHON_M, "ringrift_core.jobs.torchrun", *options, "--no-python", *job]
 
 
-def run_local_ranks(spec: Path, processes: int, stop: JobControl, emit: EmitReport | None = None) -> int:
+def run_local_ranks(
+    spec: Path, processes: int, stop: JobControl, emit: EmitReport | None = None, module: str = JOB_MODULE
+) -> int:
     """Run the job of a spec in several processes of this machine. Return the exit code.
 
     If a process cannot continue, raise TrainingError with the first reason that was given.
     """
     emit = emit or stop.emit
-    with TorchrunProcess(spec, processes, require_interface(LOOPBACK)) as launch:
+    with TorchrunProcess(spec, processes, require_interface(LOOPBACK), module=module) as launch:
         for report in launch.poll_reports():
             if report:
                 emit(report)
@@ -117,7 +119,12 @@ class TorchrunProcess:
     """One start of torchrun on this machine; leaving `with` kills whatever remains of it."""
 
     def __init__(
-        self, spec: Path, processes: int, interface: NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
+        self,
+        spec: Path,
+        processes: int,
+        interface: NetworkInterface,
+        rendezvous: Rendezvous = ONE_MACHINE,
+        module: str = JOB_MODULE,
     ) -> None:
         """Start torchrun. Node 0 serves the rendezvous store on a free port of `interface`."""
         if rendezvous.node_rank == 0:
@@ -128,7 +135,7 @@ class TorchrunProcess:
         become_subreaper()
         try:
             self._launcher = subprocess.Popen(  # noqa: S603, TID251 - our own module; the parent is not a node
-                build_torchrun_command(spec, processes, rendezvous),
+                build_torchrun_command(spec, processes, rendezvous, module),
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 text=True,
@@ -171,8 +178,11 @@ class TorchrunProcess:
         return self._errors.killed
 
     def poll_reports(self) -> Iterator[Report]:
-        """Yield the ranks' reports until torchrun has ended, and an empty one whenever POLL_S passes without any."""
-        while self._launcher.poll() is None:
+        """Yield the ranks' reports, and an empty one whenever POLL_S passes without any.
+
+        This ends with torchrun, or as soon as a rank has given an error: NCCL may keep that rank from exiting.
+        """
+        while self._launcher.poll() is None and not self.failure_reason:
             yield self._reports.next_report()
             if self._stop_at is not None and monotonic() > self._stop_at:
                 raise TrainingError(
@@ -254,16 +264,8 @@ class StderrForwarder(Thread):
 
 
 def rank_environment() -> dict[str, str]:
-    """Return the environment for the ranks: the job's own, with NCCL's use of /dev/shm off if that is small.
-
-    A container often has 64 MB there, and NCCL ends its process when they are used up.
-    """
-    try:
-        is_small = shutil.disk_usage(SHARED_MEMORY).free < NCCL_SHARED_BYTES
-    except OSError:  # not on every system
-        is_small = False
-    defaults = {"NCCL_SHM_DISABLE": "1"} if is_small else {}
-    return {**defaults, **copy_environment()}
+    """Return the job's environment, with NCCL's warnings on by default: they are the only clue to a hang."""
+    return {"NCCL_DEBUG": "WARN", **copy_environment()}
 
 
 def become_subreaper() -> None:

@@ -63,6 +63,7 @@ def test_compose_refuses_to_start_without_tokens():
 def test_the_gpu_override_builds_one_node_with_cuda():
     service = specs.render_compose("compose.gpu.yaml")["services"]["node-1"]
     assert (service["build"]["args"]["TORCH_BUILD"], service.get("cpus")) == ("cuda", None)
+    assert int(service["shm_size"]) >= 1 << 30
 
 
 def test_the_monitoring_profile_mounts_valid_files(project):

@@ -20,10 +20,11 @@ from managers.jobs.gpu.memory_ledger import (
     required_gpu_bytes,
 )
 from managers.jobs.gpu.memory_ledger import GIB as GIB  # noqa: PLC0414 - released under this module
+from managers.jobs.gpu.one_gpu_limit import OneGpuLimit, has_crashed_or_hung
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
-from managers.state.ports import JobMessage
+from managers.state.ports import JobExit, JobMessage
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import Task, TrainingTask, effective_task
 from ringrift_core.config.schema import Settings
@@ -64,6 +65,7 @@ class GpuAllocator:
         self._ledgers: dict[int, GpuLedger] = {}  # by index
         self._crowded_out = ""  # the latest run that ran out of memory beside selfplay
         self._refused_at = inf  # since when runs have found no GPU
+        self._one_gpu = OneGpuLimit()
 
     @classmethod
     def of(
@@ -149,6 +151,8 @@ class GpuAllocator:
 
         if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in candidates):
             count = 1  # slices of a GPU cannot train together
+        if self._one_gpu.is_active(now):
+            count = 1
         chosen_ledgers = sorted(candidates, key=penalties)[:count]
         gpus = tuple(ledger.gpu for ledger in chosen_ledgers)
         grant = GpuGrant(gpus, kind, preemptible, is_exclusive=job == self._crowded_out)
@@ -194,6 +198,11 @@ class GpuAllocator:
             return
 
         grant.out_of_memory |= event == OUT_OF_MEMORY_EVENT
+        if event == "device_failed":
+            self._record_device_failure(job, grant)
+        elif event == "done" and len(grant.gpus) > 1:
+            self._one_gpu.failures = 0
+
         for ledger in (self._ledgers[gpu.index] for gpu in grant.gpus):
             if device:
                 grant.settled_at = self._monotonic()
@@ -202,13 +211,38 @@ class GpuAllocator:
             elif event == "done" and grant.kind == "training":
                 ledger.training_cooldown_s = COOLDOWN_S
                 self._refused_at = inf
-            elif event == "device_failed":
-                # Running out of memory beside selfplay is not the GPU's fault. A run then gets the GPU to itself.
-                is_beside_selfplay = any(other is not grant for other in ledger.preemptible_grants)
-                if not (grant.out_of_memory and is_beside_selfplay):
-                    ledger.record_failure(grant.kind, self._monotonic())
-                elif grant.kind == "training":
-                    self._crowded_out = job
+
+    def _record_device_failure(self, job: str, grant: GpuGrant) -> None:
+        ledgers = [self._ledgers[gpu.index] for gpu in grant.gpus]
+        is_beside_selfplay = any(other is not grant for ledger in ledgers for other in ledger.preemptible_grants)
+        if grant.out_of_memory and is_beside_selfplay:
+            # This is not the GPU's fault. A run then gets the GPU to itself.
+            if grant.kind == "training":
+                self._crowded_out = job
+        elif len(ledgers) > 1:
+            grant.have_ranks_failed = True
+            self._one_gpu.record_failure(self._monotonic())
+        else:
+            ledgers[0].record_failure(grant.kind, self._monotonic())
+
+    def limit_if_ranks_failed(self, job: str, job_exit: JobExit) -> bool:
+        """Limit runs to one GPU if this job had several and ended with a GPU error, a crash or a hang.
+
+        Returns whether it did. Call this before `release`.
+        """
+        grant = self._grants.get(job)
+        if grant is None or len(grant.gpus) == 1:
+            return False
+        if not grant.have_ranks_failed and not has_crashed_or_hung(job_exit):
+            return False
+        self._one_gpu.record_failure(self._monotonic())
+        self._one_gpu.error = job_exit.error
+        return True
+
+    def one_gpu_report(self, task: Task) -> JobMessage | None:
+        """Return a `fallback` report if this task could use several GPUs but is limited to one now."""
+        is_limited = job_devices_max(task) > 1 and self._one_gpu.is_active(self._monotonic())
+        return self._one_gpu.fallback_report() if is_limited else None
 
     def release(self, job: str) -> None:
         """Free the GPUs of a process that has ended, if it had any."""

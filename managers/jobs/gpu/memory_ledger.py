@@ -61,6 +61,7 @@ class GpuGrant:
     revoked: bool = False  # it should save its games and exit
     is_exclusive: bool = False  # a run beside which no selfplay may start
     out_of_memory: bool = False
+    have_ranks_failed: bool = False  # a run on several GPUs has reported a GPU error
 
 
 @dataclass(slots=True)
@@ -196,6 +197,6 @@ class GpuLedger:
     def record_failure(self, kind: str, now: float) -> None:
         """Start a cooldown after a process has failed on the GPU. Only a failed run keeps runs away."""
         self.cooldown_until = now + COOLDOWN_S
-        if kind == "training" and now >= self.training_cooldown_until:  # each rank reports the same failure
+        if kind == "training" and now >= self.training_cooldown_until:
             self.training_cooldown_until = now + self.training_cooldown_s
             self.training_cooldown_s = backoff_s(self.training_cooldown_s, 1, COOLDOWN_MAX_S)

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import JobMessage
+from managers.state.printable_line import elide_middle
 from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
 
 # How long a condition outlasts its job; the next job probably falls back too, and must not raise a new alarm
@@ -15,6 +16,9 @@ REMEDIES: Mapping[str, str] = {
     ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
     ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
     ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
+    ComputeFallback.ONE_GPU: (
+        "read the whole error in the node's log, and run `ringrift-p2p doctor --gpu`; a container needs --shm-size=1g"
+    ),
 }
 
 
@@ -35,12 +39,15 @@ class GpuSlowModeTracker:
         self._reported_at = {key: now if key[1] == job else at for key, at in recent.items()}
         if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:
             self._reported_at[kind, job] = now
+            message = f"job {job} is not using its GPU at full speed"
+            if kind == ComputeFallback.ONE_GPU:
+                message = "training is limited to one GPU, because a run on several has failed"
             self._latest[kind] = Condition(
                 type=ConditionType.GPU_FALLBACK,
                 reason=kind,
                 severity=Severity.INFO if kind == ComputeFallback.BATCH else Severity.WARNING,  # normal on a shared GPU
-                message=f"job {job} is not using its GPU at full speed",
-                detail=str(report.get("warning")),
+                message=message,
+                detail=elide_middle(str(report.get("warning"))),
                 remedy=REMEDIES[kind],
                 node=self._node,
                 subject=kind,

@@ -16,7 +16,7 @@ from pathlib import Path
 import psutil
 
 from managers.deciders.learning.pacing import SIMS_MIN
-from managers.jobs.gpu.allocator import cuda_device_id
+from managers.jobs.gpu.allocator import WHOLE_GPU_PREFIX, cuda_device_id, cuda_visible_devices
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.jobs.node_context import JobNodeContext
 from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
@@ -28,6 +28,8 @@ from p2p.doctor.facts import FactModel
 from p2p.doctor.gpu.job_runner import BenchmarkJobRunner, build_benchmark_job
 from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor, mean_utilization
 from p2p.doctor.gpu.results import (
+    AllReduceResult,
+    AllReduceSpec,
     ForeignGpuProcess,
     GpuBenchmarkReport,
     GpuMeasurement,
@@ -42,6 +44,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.system.resources import usable_cores
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
+ALL_REDUCE_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.all_reduce")
 GAMES = 400  # heuristic games that serve as training data
 # Large enough that training never finishes on its own.
 PASSES = 1000.0
@@ -70,6 +73,8 @@ class GpuBenchmarkPlan:
     net_changes: int = 5  # how often selfplay switches nets before training starts, and again during it
     job_command: Sequence[str] = JOB_COMMAND
     net_command: Sequence[str] = NET_COMMAND
+    all_reduce_command: Sequence[str] = ALL_REDUCE_COMMAND
+    all_reduce_s: float = 90.0  # limit for the ranks to start and to sum a tensor
 
     @property
     def jobs_time_limit_s(self) -> float:
@@ -114,6 +119,9 @@ class GpuBenchmark:
             await asyncio.sleep(IDLE_PROBE_S)
             before.append(await asyncio.to_thread(self._probe.look))
 
+        end = time.monotonic() + self._plan.total_s
+        all_reduce = await self.check_all_reduce(working)
+
         outcome: ResultsByGpu | RingriftError
         async with (
             self._open_launcher(self._plan.job_command) as jobs,
@@ -121,7 +129,7 @@ class GpuBenchmark:
         ):
             monitoring = asyncio.create_task(self._load.run())
             try:
-                outcome = await self._run_all_stages(jobs, nets, working)
+                outcome = await self._run_all_stages(jobs, nets, working, end)
             except RingriftError as error:  # raised below, because the launchers would wrap it into a group
                 outcome = error
             finally:
@@ -136,18 +144,37 @@ class GpuBenchmark:
         gpus += [
             GpuMeasurement(index=gpu.index, name=gpu.name, uuid=gpu.uuid, net=broken_gpu_result(gpu)) for gpu in broken
         ]
-        return self._build_report(tuple(gpus))
+        return self._build_report(tuple(gpus)).model_copy(update={"all_reduce": all_reduce})
 
-    async def _run_all_stages(self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu]) -> "ResultsByGpu":
+    async def check_all_reduce(self, gpus: Sequence[Gpu]) -> AllReduceResult | None:
+        """Run one collective on these GPUs. Return None if a run could not use more than one of them."""
+        whole_gpus = [gpu for gpu in gpus if cuda_device_id(gpu).startswith(WHOLE_GPU_PREFIX)]
+        count = len(whole_gpus)
+        if count < 2:
+            return None
+
+        self._announce(f"checking that {count} GPUs can train together, at most {self._plan.all_reduce_s:.0f} s")
+        spec = AllReduceSpec(ranks=count).model_dump_json().encode()
+        name = "all-reduce"
+        request = LaunchRequest(name, 1, "net", spec, self._folder.job(name), gpu=cuda_visible_devices(whole_gpus))
+        async with self._open_launcher(self._plan.all_reduce_command) as launcher:
+            try:
+                await self._wait_for_final_report(await launcher.start(request), self._plan.all_reduce_s)
+            except RingriftError as error:
+                return AllReduceResult(gpus=count, error=str(error))
+        return AllReduceResult(gpus=count)
+
+    async def _run_all_stages(
+        self, jobs: LocalLauncher, nets: LocalLauncher, gpus: Sequence[Gpu], end: float
+    ) -> "ResultsByGpu":
         plan = self._plan
-        end = time.monotonic() + self._plan.total_s
         self._announce(f"1 of 5: generating training games, at most {plan.begin_s:.0f} s")
         try:
             sha256 = await self._generate_games_and_net(jobs, nets)
         except BenchmarkError as error:
             raise BenchmarkError(f"cannot set up the test: {error}") from None
 
-        net_s = end - time.monotonic() - plan.jobs_time_limit_s
+        net_s = max(plan.start_s, end - time.monotonic() - plan.jobs_time_limit_s)
         self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
         net_results = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
 

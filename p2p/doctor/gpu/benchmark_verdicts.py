@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from math import ceil
 
 from managers.runtime.condition import Condition
+from managers.state.printable_line import elide_middle
 from p2p.doctor.check_result import fail, ok, warn
-from p2p.doctor.gpu.results import GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
+from p2p.doctor.gpu.results import AllReduceResult, GpuBenchmarkReport, GpuMeasurement, GpuSharingResult, JobThroughput
 
 SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
 TRAINING_BUSY = 0.7
@@ -32,7 +33,21 @@ def assess_gpu_benchmark(report: GpuBenchmarkReport) -> tuple[Condition, ...]:
     """Return the results of all checks on all GPUs, with the causes of failures."""
     if report.trouble or not report.gpus:
         return (fail("gpu", report.trouble or "this machine has no NVIDIA GPU; see nvidia-smi"),)
-    return tuple(line for gpu in report.gpus for line in assess_gpu_measurement(gpu, report))
+    lines = [line for gpu in report.gpus for line in assess_gpu_measurement(gpu, report)]
+    if report.all_reduce is not None and has_usable_gpu(report):
+        lines.append(assess_all_reduce(report.all_reduce))
+    return tuple(lines)
+
+
+def assess_all_reduce(result: AllReduceResult) -> Condition:
+    """Check that several GPUs can train together."""
+    if not result.error:
+        return ok("all-reduce", f"{result.gpus} GPUs can train together")
+    advice = (
+        "a node will train on one GPU; give a container --shm-size=1g, or after a timeout try NCCL_P2P_DISABLE=1 "
+        "(--json shows the whole error)"
+    )
+    return fail("all-reduce", elide_middle(f"{result.gpus} GPUs cannot train together: {result.error}"), advice)
 
 
 def has_usable_gpu(report: GpuBenchmarkReport) -> bool:

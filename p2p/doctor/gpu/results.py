@@ -42,6 +42,20 @@ class NetBenchmarkResult(FactModel):
         return max(self.samples_per_s.values(), default=0.0)
 
 
+class AllReduceSpec(FactModel):
+    """What all_reduce.py is to do, as JSON in the file that it gets."""
+
+    ranks: int
+    device: Literal["cuda", "cpu"] = "cuda"
+
+
+class AllReduceResult(FactModel):
+    """Whether the GPUs of a machine can sum a tensor together, as training on several of them does."""
+
+    gpus: int
+    error: str = ""  # the whole message; "" if every GPU got the right sum
+
+
 class JobThroughput(FactModel):
     """The speed and load of the jobs of one kind on one GPU."""
 
@@ -110,3 +124,4 @@ class GpuBenchmarkReport(FactModel):
     precision: str = "auto"  # the value of `training.precision`
     choices: str = ""  # folder with the settings that were fastest for each net, which jobs use
     gpus: tuple[GpuMeasurement, ...] = ()
+    all_reduce: AllReduceResult | None = None  # None with fewer than two whole GPUs

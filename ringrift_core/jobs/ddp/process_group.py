@@ -47,8 +47,9 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
             raise TrainingError(f"{PEER_LOST}: {detail}") from error
         raise
     finally:
-        # With a lost machine, NCCL would block here and hold back the error.
-        if dist.is_initialized() and not (spans_machines and sys.exception()):
+        # With a lost machine or a failed collective, NCCL would block here and hold back the error.
+        may_block = (spans_machines or on_gpu) and sys.exception() is not None
+        if dist.is_initialized() and not may_block:
             dist.destroy_process_group()
 
 

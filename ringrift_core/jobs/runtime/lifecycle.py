@@ -20,6 +20,7 @@ from types import FrameType
 ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is due
 READER_EVERY_S = 1.0  # interval between checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
+ERROR_EXIT_CODE = 2  # the job has said in one line why it cannot continue
 PR_SET_PDEATHSIG = 1  # prctl(2)
 
 EmitReport = Callable[[dict[str, object]], None]

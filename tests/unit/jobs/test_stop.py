@@ -154,6 +154,7 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
         (MemoryError(), "out of memory: "),
         (RuntimeError("CUDA out of memory. Tried to allocate 2 GiB"), "out of memory: on the GPU: CUDA out"),
         (RuntimeError("CUDA error: device-side assert triggered\nmore"), "the GPU failed: CUDA error: device-side"),
+        (RuntimeError("NCCL error in: x\nLast error:\nno shared memory"), "in: x Last error: no shared memory"),
         (RuntimeError("DefaultCPUAllocator: can't allocate memory: you tried"), "out of memory: "),
         (ModuleNotFoundError("No module named 'torch'", name="torch"), "PyTorch is not installed; install it"),
     ],

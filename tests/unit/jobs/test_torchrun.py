@@ -13,6 +13,13 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.jobs.torchrun import build_torchrun_command, choose_process_count, rank_environment
 from tests.support.builders.training_shards import spec
 
+SUPERVISOR_OF_STUCK_RANK = """
+from ringrift_core.jobs import torchrun
+
+rank = 'echo "$0"; echo "error: NCCL error" >&2; sleep 200'
+torchrun.build_torchrun_command = lambda *_: ["sh", "-c", rank, '{"event": "device_failed"}']
+torchrun.run_local_ranks("spec.json", 2, torchrun.JobControl())
+"""
 VOTER = """
 import sys
 import torch.distributed as dist
@@ -57,20 +64,19 @@ def test_ranks_import_nothing_from_the_folder_they_are_started_in():
     assert arguments[-6:] == ["--no-python", sys.executable, "-P", "-m", "ringrift_core.jobs", "job.json"]
 
 
-@pytest.mark.parametrize(
-    ("free_mb", "chosen", "passed"), [(64, None, "1"), (64, "0", "0"), (24_000, None, None), (None, None, None)]
-)
-def test_ranks_do_without_a_small_shared_memory(monkeypatch, free_mb, chosen, passed):
-    def usage(_path: str) -> SimpleNamespace:
-        if free_mb is None:
-            raise FileNotFoundError
-        return SimpleNamespace(free=free_mb << 20)
+def test_nccl_chooses_its_own_transport_even_with_little_shared_memory(monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=64 << 20))
+    monkeypatch.setattr(torchrun, "copy_environment", dict)
+    assert rank_environment() == {"NCCL_DEBUG": "WARN"}
+    monkeypatch.setattr(torchrun, "copy_environment", lambda: {"NCCL_DEBUG": "INFO"})
+    assert rank_environment() == {"NCCL_DEBUG": "INFO"}
 
-    monkeypatch.setattr(shutil, "disk_usage", usage)
-    monkeypatch.delenv("NCCL_SHM_DISABLE", raising=False)
-    if chosen is not None:
-        monkeypatch.setenv("NCCL_SHM_DISABLE", chosen)
-    assert rank_environment().get("NCCL_SHM_DISABLE") == passed
+
+def test_a_rank_that_hangs_after_its_error_ends_the_job_with_that_error():
+    command = [sys.executable, "-c", SUPERVISOR_OF_STUCK_RANK]
+    job = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert job.stdout == '{"event": "device_failed"}\n'
+    assert job.stderr.endswith("TrainingError: NCCL error\n")
 
 
 def test_all_ranks_stop_at_the_same_step_when_one_is_asked_to(tmp_path):

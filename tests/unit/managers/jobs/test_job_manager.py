@@ -97,9 +97,9 @@ class FakeChild:
     def emit(self, report: JobMessage) -> None:
         self._reports.put_nowait(report)
 
-    def end(self, cause: ExitCause = ExitCause.DONE, error: str = "") -> None:
+    def end(self, cause: ExitCause = ExitCause.DONE, error: str = "", code: int = 0) -> None:
         self._reports.put_nowait(None)
-        self._ended.set_result(JobExit(cause, 0, None, error, 0.0, out_of_memory=cause is ExitCause.MEMORY))
+        self._ended.set_result(JobExit(cause, code, None, error, 0.0, out_of_memory=cause is ExitCause.MEMORY))
 
     async def reports(self) -> AsyncIterator[JobMessage]:
         while (report := await self._reports.get()) is not None:

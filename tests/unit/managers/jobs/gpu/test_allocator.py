@@ -67,9 +67,6 @@ def test_a_training_with_large_batches_gets_several_cards_and_no_slices():
     grants = grants_of(gpu(0), gpu(1), gpu(2))
     assert [it.index for it in grants.try_allocate("training1", "training", 2)] == [0, 1]
     assert taken(grants, "gauntlet1", "gauntlet2") == [2, None]
-    grants.check_device_report("training1", {"event": "device_failed"})
-    grants.release("training1")
-    assert taken(grants, "training2") == [None], "both rest"
     slices = (replace(gpu(it), uuid=f"MIG-{it}") for it in range(2))
     assert len(grants_of(*slices).try_allocate("training1", "training", 2)) == 1
 
