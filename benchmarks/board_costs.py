@@ -17,7 +17,10 @@ from ringrift_core.players.names import EXPERT
 from ringrift_core.selfplay.game_loop import Selfplay
 
 SIMS = 16
-GAMES = ("square8_2p:24", "hex8_2p:24", "square19_2p:6", "hexagonal_2p:4")
+GAMES = (
+    "square8_2p:24", "hex8_2p:24", "square19_2p:6", "hexagonal_2p:4",
+    "square8_4p:12", "hex8_4p:12", "square19_4p:2", "hexagonal_4p:2",
+)  # fmt: skip
 
 
 def measure(game: str, count: int, search_version: int) -> str:

@@ -270,6 +270,9 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
     learner = after.learner(game)
     reign = learner.current_reign
     assert reign is not None, "a promotion begins one"
+    is_bundled = reign.kind == "bundled"
+    if is_bundled and reign.replaced is None:  # the bundled net was being served already
+        return
     new_elo, _ = elo_with_margin(learner, reign.sha256) or (None, None)
     old_elo, _ = elo_with_margin(learner, reign.replaced) or (None, None)
     payload: Payload = {
@@ -279,10 +282,10 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
         "version": learner.nets[reign.sha256].version or None,
         "new_elo": new_elo,
         "previous_elo": old_elo,
-        "elo_delta": None if new_elo is None or old_elo is None else new_elo - old_elo,
+        "elo_delta": None if is_bundled or new_elo is None or old_elo is None else new_elo - old_elo,
         "promoted_at": reign.at,
         "supersedes": reign.replaced,
-        "forced": reign.kind == "manual",
+        "forced": reign.kind != "gate",
     }
     yield DataEventType.MODEL_PROMOTED, payload
 

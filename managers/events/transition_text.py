@@ -148,6 +148,8 @@ def _describe_promotion(learner: Learner) -> WeightedText:
     rating = learner.rating(learner.champion)
     assert reign is not None, "a promotion begins a reign"
     elo = "" if rating is None else f", Elo {format_elo(rating.elo, rating.margin, rating.bound, learner.elo_scale)}"
+    if reign.kind == "bundled":
+        return "outcome", f"starting from the bundled net{elo}: {reign.reason}"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"
     return "outcome", f"new champion {format_net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
 

@@ -13,6 +13,7 @@ from itertools import islice
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.promotion_controller import PromotionController, build_promotion_context, passed_nets
 from managers.deciders.learning.rating_scheduler import RatingScheduler
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.promotion.installer import ModelInstaller
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, TicketStatus
@@ -91,6 +92,11 @@ class ManualPromotion:
         """Promote a net without a gauntlet, even a blocked one. Raises InvalidArgumentError without a reason."""
         key = ConfigKey(board_type, num_players)
         return await self.submit_and_wait(PromotionRequest.from_key(key, model_path, force=True, reason=reason))
+
+    async def promote_bundled_net(self, learner: Learner, net: AdmittedNet) -> None:
+        """Make a registered bundled net champion. The state refuses that if the learner's champion has changed."""
+        await self._add_net(learner.game, net)
+        await self._proposer.propose(build_bundled_promotion(learner, net.sha256))
 
     async def submit_and_wait(self, request: PromotionRequest) -> PromotionResult:
         """Submit a request and wait for its result. Raises RingriftError if there is none."""
@@ -255,10 +261,13 @@ class ManualPromotion:
         command = self._build_command(request, net)
         if isinstance(command, str):
             return command
-        if net.sha256 not in self._consensus.state.learner(command.game).nets:
-            await self._proposer.propose(AddNet(game=command.game, **net.model_dump(exclude={"rules_digest"})))
+        await self._add_net(command.game, net)
         response = await self._proposer.propose(command)
         return "" if response.accepted else response.reason
+
+    async def _add_net(self, game: str, net: AdmittedNet) -> None:
+        if net.sha256 not in self._consensus.state.learner(game).nets:
+            await self._proposer.propose(AddNet(game=game, **net.model_dump(exclude={"rules_digest"})))
 
     def _build_command(self, request: PromotionRequest, net: AdmittedNet) -> QueueGauntlet | Promote | str:
         """Build the command that carries out a request.

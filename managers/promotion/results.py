@@ -61,7 +61,7 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
             reason = "the champion changed during the gauntlet; request the promotion again"
         fields: dict[str, object] = {"promoted": False, "replaces": net.against, "failure_reason": reason}
     else:
-        how = "manual" if reign.kind == "manual" else "gate"
+        how = "manual" if reign.kind in {"manual", "bundled"} else "gate"
         fields = {"promoted": True, "replaces": reign.replaced, "how": how}
 
     gauntlet = state.jobs.find_finished_gauntlet(net.sha256, net.gauntlet)

@@ -17,6 +17,7 @@ from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.learning.measured_gains import find_gains
 from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
+from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
 from managers.events.records import ActivityLine
@@ -44,6 +45,7 @@ from managers.state.ports import JobMessage, JobUsage
 from managers.state.printable_line import one_line
 from managers.state.reason_messages import describe_job_end_reason, net_status_reason
 from managers.state.records import tasks
+from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.learners import Learner, Reign
@@ -52,6 +54,7 @@ from managers.state.records.rating_lookups import elo_at_promotion
 from managers.state.reducers.counters import count_promotions
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
+from ringrift_core.players.names import EXPERT
 
 HEALTHY = Health(status="ok")
 LOOPS = {  # maps each documented loop to the service that does its work; EloSyncLoop needs none
@@ -300,7 +303,7 @@ class _GameStatusBuilder:
             phase="learning" if learner.has_learning_started else "bootstrap",
             champion=_build_champion_status(state, learner),
             current=learner.current,
-            selfplay_with=self._scheduler.choose_model(state, game),
+            selfplay_with=self._selfplay_player(game),
             candidates=_recent_candidates(learner),
             nets=len(learner.nets),
             champions=count_promotions(learner),
@@ -331,6 +334,12 @@ class _GameStatusBuilder:
             step=None if is_paused else candidate_stage(eta, game, new_games, signals.games_wanted, self._progress),
             tally=dict(learner.tally),
         )
+
+    def _selfplay_player(self, game: str) -> str:
+        state = self._inputs.state
+        if bundled_net_wait(state, game, self._inputs.settings) is not None:
+            return EXPERT
+        return self._scheduler.choose_model(state, game)
 
     def _selfplay_rate(self, game: str, selfplay_metrics: list[ProgressMetrics]) -> SelfplayRate:
         """Return the rate at which games are counted or, until that is reliable, the one that the jobs report."""
@@ -394,7 +403,7 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> status_reco
         old_scale_elo=superseded_elo(learner, reign.sha256),
         fails_no_net_baseline=ladder_rating is not None and ladder_rating.fails_no_net_baseline,
         improved_at=improved_at,
-        plateau_since=improved_at or learner.reigns[0].at,
+        plateau_since=improved_at or list_reigns_since_adoption(learner)[0].at,
     )
 
 

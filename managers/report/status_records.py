@@ -43,7 +43,7 @@ class ChampionStatus(StateRecord):
 
     sha256: str
     version: int
-    kind: str  # how it became champion: gate, manual, rollback
+    kind: str  # how it became champion: gate, manual, rollback, bundled
     since: float
     reason: Line
     elo: float | None  # the latest estimate

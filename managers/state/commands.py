@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
+from managers.state.records.adopted_nets import BundledNet
 from managers.state.records.base import (
     Address,
     ClusterId,
@@ -346,6 +347,8 @@ class Promote(StateRecord):
     how: Literal["gate", "manual"]
     evidence: Stem | None = None
     reason: Text
+    restarts_training: bool = field_added_in_schema(3, default=False)  # selfplay and training continue from this net
+    bundled: BundledNet | None = field_added_in_schema(3, None)  # set for the bundled net; implies `restarts_training`
 
 
 class RollBack(StateRecord):

@@ -139,7 +139,7 @@ function Versions({ nets, champion, shown, distribution, pace, upload }) {
           class=${net.sha256 === shown.sha256 ? 'shown' : ''}>
           <td class="net-name"><a href="#models/${net.sha256}"><b>${distinctName(net, nets)}</b></a> <span class="s">${standing(net)}</span></td>
           <td class="mono s hid">${digits(net.sha256)}</td>
-          <td class="r">${net.vs_bundled ? percent(net.vs_bundled.share) : '–'}</td>
+          <td class="r">${net.vs_bundled?.games ? percent(net.vs_bundled.share) : '–'}</td>
           <td class="r">${isKnown(net.elo) ? netRating(net) : html`<span
             class="f">not rated</span>`}</td>
           <td class="r s hid">${net.reigns?.length ? span(reignedS(net)) : '–'}</td>
@@ -183,7 +183,7 @@ function Strength({ net, champion, verdict }) {
   if (champion?.sha256 === net.sha256 && champion.unrated_text) sentences.push(`It ${champion.unrated_text}.`);
   if (isKnown(net.elo)) sentences.push(`Its Elo is ${netRating(net)}.`);
   if (isKnown(net.old_scale_elo)) sentences.push(`It had ${elo(net.old_scale_elo)} Elo on the old scale, which is not comparable.`);
-  if (net.vs_bundled) sentences.push(verdict);
+  if (net.vs_bundled?.games) sentences.push(verdict);
   return sentences.length > 0 && html`<p>${sentences.join(' ')}</p>`;
 }
 
@@ -242,7 +242,8 @@ export function Models({ place, status, session, say }) {
   ].filter(Boolean).join(' and ');
   const verdict = sentence(net, gate.data, decisive, old);
   const result = net.vs_bundled;
-  const headline = result ? `${game} ${quotedName(net)} wins ${percent(result.share)} ${againstBundled(result)}.` : verdict;
+  const strength = result?.games ? `wins ${percent(result.share)} ${againstBundled(result)}` : 'is the bundled net';
+  const headline = result ? `${game} ${quotedName(net)} ${strength}.` : verdict;
   return html`${tabs}
     <${Lead} text=${headline} second=${second && `${second}.${awaited(installed)}`} />
     <${Strength} net=${net} champion=${games.find((row) => row.game === game)?.champion} verdict=${verdict} />

@@ -25,7 +25,7 @@ function opponentOption(player) {
   const prefix = player.who.startsWith('level:') ? 'neural net at ' : '';
   const role = player.who === 'champion' ? ' (champion)' : '';
   const parts = [`${prefix}${player.name}${role}`];
-  if (player.vs_bundled) parts.push(`wins ${percent(player.vs_bundled.share)} against the bundled net`);
+  if (player.vs_bundled?.games) parts.push(`wins ${percent(player.vs_bundled.share)} against the bundled net`);
   if (isKnown(player.elo)) parts.push(`Elo ${netRating(player)}`);
   return html`<option value=${player.who}>${parts.join(', ')}</option>`;
 }

@@ -99,9 +99,14 @@ function forecast(game) {
   return `${when}${isKnown(chance) ? `, ${percent(chance)} likely to pass` : ''}.`.replace(/\.\.$/, '.');
 }
 
+function strengthTitle(result) {
+  if (!result) return 'No result yet';
+  return result.games ? `Wins ${percent(result.share)}` : 'Bundled net';
+}
+
 function strengthDetails(champion) {
   const parts = [];
-  if (champion.vs_bundled) parts.push(againstBundled(champion.vs_bundled));
+  if (champion.vs_bundled?.games) parts.push(againstBundled(champion.vs_bundled));
   if (champion.unrated_text) parts.push(`v${champion.version} ${champion.unrated_text}`);
   if (isKnown(champion.elo)) parts.push(`Elo ${netRating(champion)}`);
   return parts.join(', ');
@@ -115,7 +120,7 @@ function GameCard({ game, history, sinceS, heightElo, isSmall }) {
     <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${champion && html`<${Gain}
       champion=${champion} reigns=${history.reigns} />`}</div>
     ${champion
-      ? html`<div class="big"><strong>${champion.vs_bundled ? `Wins ${percent(champion.vs_bundled.share)}` : 'No result yet'}</strong>
+      ? html`<div class="big"><strong>${strengthTitle(champion.vs_bundled)}</strong>
             <a class="f" href="#models/${champion.sha256}">v${champion.version}</a>
             ${!isSmall && html`<a class="b" href="#games/new/against/${game.game}/champion"
               aria-label="Play against ${game.game} v${champion.version}">Play</a>`}</div>

@@ -119,6 +119,9 @@ def describe_missing_champions(snapshot: LocalClusterSnapshot) -> Iterator[str]:
         if champion is None:
             yield f"{game} has no champion yet"
             continue
+        if champion.kind == "bundled":
+            yield f"no net of {game} has beaten the bundled net yet"
+            continue
         lagging_nodes = [node.plan.name for node in snapshot.nodes if installed_champion(node, game) != champion.sha256]
         if lagging_nodes:
             yield f"the {game} champion {short_digest(champion.sha256)} is not installed on {', '.join(lagging_nodes)}"

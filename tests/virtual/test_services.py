@@ -105,6 +105,21 @@ def test_a_weak_champion_is_rolled_back(cluster):
     cluster.wait(lambda: local.state.learner(GAME).champion == strong, 300)
 
 
+def test_an_owner_that_does_not_compute_supplies_the_bundled_nets_and_a_worker_improves_one(cluster):
+    local = start(cluster, "a", "profile=improve", "training.trigger_threshold_samples=300").local
+    cluster.wait(lambda: len(local.installer.installed) == 12)
+    assert not local.state.jobs.finished
+    assert not local.state.jobs.active
+
+    bundled = local.state.learner(GAME).champion
+    cluster.jobs.strengths.elo[bundled] = 2000.0
+    cluster.command("config", "set", f"games={GAME}", "--data-dir", str(cluster.folder / "a"))
+    assert local.settings.games == (GAME,)
+    start(cluster, "b", COMPUTES)
+    cluster.scheduler.timer_slack_s = 2.0
+    cluster.wait(lambda: local.state.learner(GAME).rollback_target == bundled, 300)
+
+
 @exercises("FIRST_NETS", "DISTILLATION", "EXPERIMENTS")
 def test_a_champion_is_adapted_to_a_related_game_distilled_and_compared(cluster):
     async def adapt(_importer, _sha256, _made_for, key):

@@ -27,6 +27,7 @@ Terms:
     reign        the period in which one net is champion
     canary       a job that keeps testing the champion after its promotion
 
-starting_net.py and gpu_runs.py keep the loop going when a net or the last GPU is lost. traffic_budgets.py slows it
+starting_net.py brings in the bundled net and the champions of related games.
+That file and gpu_runs.py keep the loop going when a net or the last GPU is lost. traffic_budgets.py slows it
 where traffic costs money. signal_computer.py and measured_gains.py summarize its progress.
 """

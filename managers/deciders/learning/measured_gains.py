@@ -1,5 +1,6 @@
 """Finds the promotions that made the champion measurably stronger; pure. Only these end a plateau."""
 
+from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.learners import Learner, NetStatus, Reign
 from ringrift_core.evaluation.ratings.estimates import EloEstimate
 
@@ -55,7 +56,7 @@ def _list_surviving_reigns(learner: Learner) -> list[Reign]:
     """The first reign of each champion, without those that a return to an earlier champion has undone."""
     first_reigns = {reign.sha256: reign for reign in reversed(learner.reigns)}
     digests: list[str] = []
-    for reign in learner.reigns:
+    for reign in list_reigns_since_adoption(learner):
         if reign.sha256 in digests:
             del digests[digests.index(reign.sha256) :]
         digests.append(reign.sha256)

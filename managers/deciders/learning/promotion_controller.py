@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from managers.deciders.decision import Decision, wait_condition
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
+from managers.deciders.learning.starting_net import is_adapted_champion
 from managers.deciders.scheduling.release_requirements import NO_NET_SCHEMA
 from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
@@ -149,6 +150,8 @@ class PromotionController:
             evidence=net.gauntlet,
             reason=decision.reason,
         )
+        if state.schema_version >= 3 and is_adapted_champion(state, learner.game, net):
+            payload = payload.model_copy(update={"restarts_training": True})
         return Decision((payload,))
 
     def _promote_untested(self, learner: Learner) -> Decision:
@@ -174,13 +177,18 @@ class PromotionController:
                 "a net has passed, but promotion.auto_promote (RINGRIFT_AUTO_PROMOTE) is false; promote it with "
                 f"`ringrift promote --game {learner.game} --model models/versions/{net.sha256}.pth`"
             )
-        recent_count = sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
+        recent_count = count_recent_promotions(learner, now)
         if promotion.max_promotions_per_day is not None and recent_count >= promotion.max_promotions_per_day:
             return (
                 f"the limit of {recent_count} promotions in 24 hours has been reached "
                 "(promotion.max_promotions_per_day)"
             )
         return None
+
+
+def count_recent_promotions(learner: Learner, now: float) -> int:
+    """Count the promotions that `promotion.max_promotions_per_day` limits: those by the gate in the last 24 hours."""
+    return sum(reign.kind == "gate" and now - reign.at < DAY_S for reign in learner.reigns)
 
 
 def newest_passed_net(learner: Learner) -> NetRecord | None:

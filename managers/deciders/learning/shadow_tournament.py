@@ -10,6 +10,7 @@ from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
+from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import CanaryTask
 from managers.state.reducers.apply_command import derive_seed
@@ -83,6 +84,8 @@ class ShadowTournament:
 
 def canary_opponents(learner: Learner) -> tuple[str, ...]:
     """The champion's opponents: the one before it, and the heuristic if its score against that was measured."""
+    if is_bundled_net(learner, learner.champion):  # its strength is known
+        return ()
     opponents = []
     if learner.rollback_target:
         opponents.append(learner.rollback_target)

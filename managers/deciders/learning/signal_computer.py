@@ -7,6 +7,7 @@ from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.deciders.learning.measured_gains import failed_candidate_streak
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
+from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.sample_reuse import spent_sample_budget
@@ -85,7 +86,7 @@ def elo_with_margin(learner: Learner, sha256: str | None) -> tuple[float, float]
 
 def elo_gain_per_hour(learner: Learner) -> float:
     """Elo gained per hour from the first to the latest rated champion, by their latest ratings; 0 if unknown."""
-    rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in learner.reigns]
+    rated = [(reign.at, elo_with_margin(learner, reign.sha256)) for reign in list_reigns_since_adoption(learner)]
     points = [(at, rating[0]) for at, rating in rated if rating is not None]
     if not points:
         return 0.0

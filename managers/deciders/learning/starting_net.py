@@ -1,4 +1,4 @@
-"""Chooses the net to start from where a configuration's current net is lost, or it has none yet; pure.
+"""Chooses a net to continue from: the bundled net, a related champion, or the ancestor of a lost net; pure.
 
 The leader decides as if lost nets did not exist: selfplay and the next run continue from the last available net.
 
@@ -8,11 +8,21 @@ players. Such a net passes its gauntlet long before one that begins with games o
 
 from collections.abc import Collection, Iterator, Mapping
 
+from managers.deciders.decision import wait_condition
+from managers.deciders.learning.growth import can_serve
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.records.learners import Learner
+from managers.state.commands import Promote
+from managers.state.records.adopted_nets import BundledNet, is_bundled_net
+from managers.state.records.ladder_ratings import LadderRating
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.rating_lookups import result_against_bundled
+from managers.state.schema import NotFinalizedError
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.board_types import SHAPES
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.ladder import RATED_PLAYERS
+from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
@@ -51,28 +61,120 @@ def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterato
         )
 
 
-def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
-    """Find a champion that can be adapted to `game`, and return its configuration and digest.
+def needs_bundled_net(state: ClusterState, game: str, settings: Settings) -> bool:
+    """Whether the bundled net should become champion, because the game has none or a measurably weaker one."""
+    if settings.selfplay.bootstrap != "expert" or state.schema_version < BundledNet.SINCE:
+        return False
+    learner = state.learner(game)
+    if learner.champion is None:
+        return True
+    result = result_against_bundled(learner, learner.champion)
+    return settings.promotion.auto_promote and result is not None and result.is_weaker
 
-    Return None if there is none, or if `game` has already had a net. A larger board changes less than another player
-    does, so the nearest number of players comes first.
-    """
-    if state.learner(game).has_learning_started:
+
+def build_bundled_promotion(learner: Learner, sha256: str) -> Promote:
+    """Build the command that makes the bundled net champion without any games. `sha256` is that net's digest."""
+    player = RATED_PLAYERS[learner.game][f"{NEWEST_EXPERT}:{NET_SIMS}"]
+    result = result_against_bundled(learner, learner.champion)
+    reason = "selfplay.bootstrap is expert" if result is None else f"the previous champion {result.summary}"
+    return Promote(
+        game=learner.game,
+        candidate=sha256,
+        expected=learner.champion,
+        how="manual",
+        reason=reason,
+        bundled=BundledNet(name=NEWEST_EXPERT, elo=player.elo, margin=player.margin),
+    )
+
+
+def bundled_net_wait(state: ClusterState, game: str, settings: Settings) -> Condition | None:
+    """Return the condition of a game that has no net yet and is waiting for the bundled one, or None."""
+    learner = state.learner(game)
+    if settings.selfplay.bootstrap != "expert" or learner.current is not None or learner.champion is not None:
         return None
+    if state.schema_version >= BundledNet.SINCE:
+        return wait_condition(game, "selfplay", "the bundled net is being installed")
+    return wait_condition(game, "selfplay", explain_pending_upgrade(state), is_stuck=True)
+
+
+def explain_pending_upgrade(state: ClusterState) -> str:
+    """Explain why a cluster with an earlier schema does not use the bundled nets, and what to do."""
+    alternative = "run `ringrift promote --model expert --game GAME`"
+    return str(NotFinalizedError("selfplay.bootstrap=expert", BundledNet.SINCE, state.schema_version, alternative))
+
+
+def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
+    """Return the configuration and digest of the best champion to adapt to `game`, or None if there is none."""
+    return next(iter(list_related_champions(state, game)), None)
+
+
+def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, str]]:
+    """List the configurations and digests of the champions that are worth adapting to `game`, the best first.
+
+    A game that has had no net takes any champion. Later, a champion must have clearly outpaced the game's own. A larger
+    board changes less than another player does, so the nearest number of players comes first.
+    """
+    learner = state.learner(game)
+    if _has_pending_import(learner):
+        return []
+
     key = ConfigKey.parse(game)
+    distances = {}
+    for source in state.learners.values():
+        source_key = ConfigKey.parse(source.game)
+        if source.game == game or source.champion is None or not _has_same_board_shape(source_key, key):
+            continue
+        champion = source.nets[source.champion]
+        is_promising = not learner.has_learning_started or _has_outpaced(source, champion, learner)
+        if is_promising and can_serve(game, champion.arch):
+            distances[source.game, champion.sha256] = abs(source_key.players - key.players), -champion.samples_total
+    return sorted(distances, key=distances.__getitem__)
 
-    def distance(learner: Learner) -> tuple[int, int]:
-        champion = learner.nets.get(learner.champion or "")
-        samples = champion.samples_total if champion else 0
-        return abs(ConfigKey.parse(learner.game).players - key.players), -samples
 
-    related = [
-        other
-        for other in state.learners.values()
-        if other.champion and _has_same_board_shape(ConfigKey.parse(other.game), key)
-    ]
-    nearest = min(related, key=distance, default=None)
-    return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)
+def is_adapted_champion(state: ClusterState, game: str, net: NetRecord) -> bool:
+    """Whether a net of `game` was adapted from a present or former champion of another game."""
+    other_learners = (learner for learner in state.learners.values() if learner.game != game)
+    champions = (reign.sha256 for learner in other_learners for reign in learner.reigns)
+    return net.job is None and net.parent in champions
+
+
+def _has_pending_import(learner: Learner) -> bool:
+    return any(net.job is None and net.status is NetStatus.CANDIDATE for net in learner.nets.values())
+
+
+def _has_outpaced(source: Learner, champion: NetRecord, target: Learner) -> bool:
+    """Whether the champion of `source` has clearly gained more Elo than that of `target` since the last attempt.
+
+    Gains are compared because each game has its own Elo scale. Before the first attempt, they count from the start.
+    """
+    rating = source.ladder_ratings.get(champion.sha256)
+    if champion.job is None or rating is None or rating.bound == "upper":  # only what `source` has trained is new
+        return False
+
+    attempts = [net for net in target.nets.values() if net.parent in source.nets and net.gauntlet is not None]
+    if attempts:
+        attempt = attempts[-1]
+        source_before = _find_baseline_rating(source, attempt.parent)
+        target_before = _find_baseline_rating(target, attempt.sha256, attempt.against)
+    else:
+        source_before = _find_baseline_rating(source)
+        target_before = _find_baseline_rating(target)
+    assert source_before is not None, "its champion is rated"
+
+    target_gain = 0.0
+    if target.champion is not None:
+        target_rating = target.ladder_ratings.get(target.champion)
+        if target_rating is None or target_before is None:
+            return False
+        target_gain = max(0.0, target_rating.elo - target_before.elo)
+    return rating.elo - source_before.elo > target_gain + rating.margin + source_before.margin
+
+
+def _find_baseline_rating(learner: Learner, *nets: str | None) -> LadderRating | None:
+    """Return the rating of the first of `nets` that has one, else that of the bundled net, else the earliest one."""
+    ratings = learner.ladder_ratings
+    bundled_nets = [sha256 for sha256 in ratings if is_bundled_net(learner, sha256)]
+    return next((ratings[sha256] for sha256 in (*nets, *bundled_nets, *ratings) if sha256 in ratings), None)
 
 
 def _has_same_board_shape(one: ConfigKey, other: ConfigKey) -> bool:

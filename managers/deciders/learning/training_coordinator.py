@@ -6,11 +6,13 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 """
 
 from collections.abc import Collection
+from math import ceil
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import growth
 from managers.deciders.learning.gpu_runs import cancel_or_warn_gpuless_runs
 from managers.deciders.learning.pacing import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
+from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.scheduling.training_limits import (
     concurrent_runs_max,
     gpu_trainers,
@@ -19,6 +21,7 @@ from managers.deciders.scheduling.training_limits import (
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
+from managers.state.records.adopted_nets import is_bundled_net
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletOptions, TrainingTask
@@ -26,12 +29,13 @@ from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
-from ringrift_core.training.replay_window.window_size import WINDOW_MIN, replay_window_size
+from ringrift_core.training.replay_window.window_size import WINDOW_MIN, recent_window_size, replay_window_size
 from ringrift_core.training.sample_reuse import plan_training_steps
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80
 LATER_RATE = 0.5  # factor on the learning rate of runs that continue from a net
+SAMPLES_PER_GAME = 60  # assumed until a configuration has games
 THREADS_MAX = 256  # the most threads that a job spec allows
 STEPS_MAX = (1 << 31) - 1  # the most steps that a job spec allows
 
@@ -121,6 +125,10 @@ class TrainingCoordinator:
                 size = growth.validate_larger_size(game, parent, grown)
             cost = growth.relative_step_cost(game, parent, size)
             run = self._tuner.choose_run_size(state, game, cost, has_gpu=has_gpu)
+            if learner.outdated_rows and training.steps == "auto":
+                # The window is at least as large as the run, so a longer run would reach the outdated samples.
+                steps_max = max(1, _count_usable_samples(learner) // run.batch)
+                run = StepsAndBatch(min(run.steps, steps_max), run.batch)
         growth.require_known_size(state, size)
 
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
@@ -239,6 +247,10 @@ class TrainingCoordinator:
         learner = state.learner(game)
         if self._tests_every_net and any(net.status is NetStatus.CANDIDATE for net in learner.nets.values()):
             return "the latest candidate is being tested"
+        if (wait := bundled_net_wait(state, game, self._settings)) is not None:
+            return wait.message
+        if missing_samples := _count_outdated_in_window(learner):
+            return f"{missing_samples:,} more samples must replace those from before the bundled net"
         needed, new_games = self.games_needed_and_new(learner)
         if new_games < needed:
             return f"{new_games} of {needed} new games"
@@ -256,9 +268,32 @@ class TrainingCoordinator:
         is_first_run = learner.current is None  # `nets` may already hold a net that a person has added
         if is_first_run and self._settings.selfplay.bootstrap == "heuristic":
             needed = max(1, self._settings.selfplay.bootstrap_games)
+        elif (samples := self._settings.training.sample_threshold) is not None:
+            needed = _estimate_games_for_samples(learner, samples)
         else:
             needed = self._settings.training.trigger_threshold_games
         return needed, learner.untrained_data.games
+
+
+def _estimate_games_for_samples(learner: Learner, samples: int) -> int:
+    """Convert a threshold in samples to games. The new games reach the result exactly when they have those samples."""
+    for counts in (learner.untrained_data, learner.total_data):
+        if counts.games and counts.rows:
+            return ceil(samples * counts.games / counts.rows)
+    return ceil(samples / SAMPLES_PER_GAME)
+
+
+def _count_usable_samples(learner: Learner) -> int:
+    return max(0, learner.total_data.rows - learner.outdated_rows)
+
+
+def _count_outdated_in_window(learner: Learner) -> int:
+    """Return how many new samples it takes to push the outdated ones out of the smallest replay window."""
+    if not learner.outdated_rows:
+        return 0
+    total = max(WINDOW_MIN, learner.total_data.rows)
+    window = min(replay_window_size(total), recent_window_size(total, samples=0))
+    return max(0, window - _count_usable_samples(learner))
 
 
 def _downgrade_for_schema(state: ClusterState, task: TrainingTask) -> TrainingTask:
@@ -271,12 +306,14 @@ def imported_net_lr_factor(learner: Learner, net: NetRecord) -> float:
 
     It rises to 1 as the replay window fills: at the full rate, a few games would undo what many have taught.
     """
-    rows = max(1, learner.total_data.rows)
+    rows = max(1, _count_usable_samples(learner))
     if rows >= WINDOW_MIN:
         return 1.0
     for _ in learner.nets:  # bounded, because nothing rules out a cycle of parents
         if net.job is None:
-            return rows / WINDOW_MIN if net.samples_total >= WINDOW_MIN else 1.0
+            # The bundled nets of the large boards were adapted, so their files record no samples.
+            is_trained = net.samples_total >= WINDOW_MIN or is_bundled_net(learner, net.sha256)
+            return rows / WINDOW_MIN if is_trained else 1.0
         net = learner.nets.get(net.parent or "", net)
     return 1.0
 

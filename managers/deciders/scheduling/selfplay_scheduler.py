@@ -20,6 +20,7 @@ from math import ceil
 from managers.deciders.decision import backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import elo_gain_per_hour
+from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.runtime.condition import Condition
@@ -131,6 +132,8 @@ class SelfplayScheduler:
         for game in self._settings.active_games:
             if (pause := backoff_condition(state, game, "selfplay", now, failures_max)) is not None:
                 yield pause
+            elif (wait := bundled_net_wait(state, game, self._settings)) is not None:
+                yield wait
             elif self.has_enough_bootstrap_games(state, game, now):
                 training = backoff_condition(state, game, "training", now, failures_max)
                 reason = BOOTSTRAPPED if training is None else f"{BOOTSTRAPPED}: {training.message}"
@@ -216,7 +219,7 @@ class SelfplayScheduler:
         learner = state.learner(game)
         if learner.player is not None:
             return learner.player
-        return "heuristic" if self._settings.selfplay.bootstrap == "heuristic" else "random"
+        return "random" if self._settings.selfplay.bootstrap == "none" else "heuristic"
 
     def choose_sims(self, state: ClusterState, game: str) -> int:
         """Simulations of a full search in a configuration's selfplay."""

@@ -18,9 +18,12 @@ from managers.report.status_lists import FINDING_KINDS
 from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
+from managers.state.records.adopted_nets import BundledNet
+from managers.state.records.tasks import NET_FREE_EVALUATORS
 
 ADVICE_MAX = 20  # a response has at most this many rows
 MEMBER_ROW = "member"  # the kind of the rows for conditions that members forwarded
+FROM_SCRATCH_HINT = "Training is starting from scratch. To continue from the bundled nets, use `--profile improve`."
 
 MACHINES = RemedyButton(label="View machines", view="machines")
 MODELS = RemedyButton(label="View models", view="models")
@@ -87,10 +90,18 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
     status = _restore_if_truncated(status)
     entries = _build_entries(status, machines)
     rows = tuple(entry.row for entry in entries)
-    hints = (condition.summary for condition in own_conditions(status, ConditionType.UPGRADE_PENDING))
+    hints = [condition.summary for condition in own_conditions(status, ConditionType.UPGRADE_PENDING)]
+    if is_starting_from_scratch(status):
+        hints.append(FROM_SCRATCH_HINT)
     headline = choose_headline(status, entries)
     more = max(0, len(rows) - ADVICE_MAX)
     return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
+
+
+def is_starting_from_scratch(status: NodeStatus) -> bool:
+    """Whether a game has no net yet, although it could start from the bundled one."""
+    has_game_without_net = any(game.selfplay_with in NET_FREE_EVALUATORS and not game.paused for game in status.games)
+    return has_game_without_net and status.schema_version >= BundledNet.SINCE
 
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:

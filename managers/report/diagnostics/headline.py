@@ -208,7 +208,7 @@ def _latest_condition(status: NodeStatus, condition_type: ConditionType) -> Cond
 
 
 def _is_recent_champion(champion: ChampionStatus, now: float) -> bool:
-    return champion.kind != "rollback" and now - champion.since < RECENT_S
+    return champion.kind not in {"rollback", "bundled"} and now - champion.since < RECENT_S
 
 
 def _has_improved_recently(champion: ChampionStatus, now: float) -> bool:

@@ -1,8 +1,8 @@
 """The task and the outcome of a rating job, and the rating that the state keeps (docs/design/evaluation.md)."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, ExpertName
@@ -47,6 +47,12 @@ class RatingOutcome(RatingResult):
     """A rating whose matches are stored."""
 
     kind: Literal["rating"] = "rating"
+
+    @model_validator(mode="after")
+    def _require_games(self) -> Self:
+        if self.vs_bundled.is_bundled_net:
+            raise ValueError("a rating needs games against the bundled net")
+        return self
 
 
 class LadderRating(RatingResult):

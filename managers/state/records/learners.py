@@ -108,7 +108,7 @@ class Reign(StateRecord):
     sha256: Digest
     seq: Count  # the seq of the command that began the reign, which identifies it
     at: Time
-    kind: Literal["gate", "manual", "rollback"]
+    kind: Literal["gate", "manual", "rollback", "bundled"]  # "bundled" needs schema 3
     replaced: Digest | None
     evidence: Stem | None
     reason: Text
@@ -201,6 +201,7 @@ class Learner(StateRecord):
     sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # only the latest is kept
     history: RunHistory = field_added_in_schema(2, ())
     ladder_ratings: dict[str, LadderRating] = field_added_in_schema(3, {})  # by digest, the latest last
+    outdated_rows: Count = field_added_in_schema(3, 0)  # samples of the weaker players that the bundled net replaced
 
     @property
     def current_reign(self) -> Reign | None:

@@ -22,6 +22,7 @@ from managers.state.cluster_state import (
 )
 from managers.state.records import jobs as queue
 from managers.state.records import learners, members, tasks
+from managers.state.records.adopted_nets import adopt_champion
 from managers.state.records.base import append_bounded
 from managers.state.records.experiments import require_unfinished_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphaned_child_jobs, require_parent_run
@@ -361,14 +362,19 @@ def _promote(change: WorkingState, payload: commands.Promote) -> None:
         sha256=payload.candidate,
         seq=change.seq,
         at=change.now,
-        kind=payload.how,
+        kind=payload.how if payload.bundled is None else "bundled",
         replaced=payload.expected,
         evidence=payload.evidence,
         reason=payload.reason,
         search=task.search if isinstance(task, tasks.GauntletTask) else change.state.common_search_version,
     )
     baselines = find_heuristic_baselines(change.state, payload.game, payload.candidate, payload.evidence)
-    change.set_learner(learners.promote(learner, reign, expected=payload.expected, baselines=baselines))
+    learner = learners.promote(learner, reign, expected=payload.expected, baselines=baselines)
+    if payload.restarts_training or payload.bundled is not None:
+        learner = adopt_champion(learner, payload.bundled)
+        for run in change.state.jobs.active_for_game(payload.game, "training"):
+            _cancel_job(change, commands.Cancel(job=run.id, reason="training continues from the new champion"))
+    change.set_learner(learner)
     change.add_transition(TransitionKind.CHAMPION_PROMOTED, game=payload.game)
 
 

@@ -1,7 +1,7 @@
 """Counts what happened to each configuration over all time, since the state forgets old jobs, nets and reigns.
 
 Names are `training.STATUS` (succeeded, failed, cancelled, lost), `verdict.VERDICT` (passed, failed, undecided),
-`promotion.HOW` (gate, manual) and `rollback.TRIGGER` (manual, auto_elo, auto_error).
+`promotion.HOW` (gate, manual, bundled) and `rollback.TRIGGER` (manual, auto_elo, auto_error).
 """
 
 from managers.state.cluster_state import ClusterState, StateTransition, TransitionKind
@@ -23,7 +23,7 @@ def increment_lifetime_counts(state: ClusterState, transitions: tuple[StateTrans
 
 
 def count_promotions(learner: Learner) -> int:
-    """How many promotions there have been, including those that were rolled back."""
+    """How many promotions there have been, including those that were rolled back. The bundled net is left out."""
     return learner.tally.get("promotion.gate", 0) + learner.tally.get("promotion.manual", 0)
 
 

@@ -11,7 +11,7 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.records import ActivityLine, short_digest
-from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, is_starting_from_scratch
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
@@ -101,7 +101,9 @@ def format_elo(champion: ChampionStatus) -> str:
 
 def format_bundled_result(result: BundledNetResult | None) -> str:
     """Format the share of games won against the bundled net, with its 95 % bounds, for a table cell."""
-    return DASH if result is None else _format_share(result)
+    if result is None:
+        return DASH
+    return "same net" if result.is_bundled_net else _format_share(result)
 
 
 def render_header(status: NodeStatus) -> Text:
@@ -130,6 +132,8 @@ def render_advice(status: NodeStatus) -> Iterator[Text]:
     hidden_count = len(other_rows) - ADVICE_SHOWN_MAX + advice.more
     if hidden_count > 0:
         yield Text(f"More advice ({hidden_count} not shown): see the dashboard, or /advice.", "dim")
+    if is_starting_from_scratch(status):
+        yield Text(FROM_SCRATCH_HINT, "dim")
 
 
 def game_configs_table(status: NodeStatus) -> TerminalTable:

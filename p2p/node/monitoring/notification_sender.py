@@ -70,7 +70,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         """Yield the promotions and ratings since this node started, unless an older release's leader announced them."""
         for game in self._board.status.games:
             champion = game.champion
-            if champion is None:
+            if champion is None or champion.kind == "bundled":
                 continue
             if champion.kind != "rollback" and champion.since > self._announced_until:
                 entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}

@@ -33,18 +33,30 @@ class BundledNetResult(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
     opponent: ExpertName
-    games: Annotated[int, Field(ge=1, le=1_000_000)]
+    games: Annotated[int, Field(ge=0, le=1_000_000)]  # 0 only for the bundled net itself
     wins: Annotated[int, Field(ge=0, le=1_000_000)]
     share: Share
     low: Share  # 95 % interval
     high: Share
     even_share: Share  # what an equally strong net wins: 1 / players
 
+    @classmethod
+    def for_bundled_net(cls, name: str, players: int) -> Self:
+        """Return the result of a bundled net against itself, which is exactly even and needs no games."""
+        share = 1 / players
+        return cls(opponent=name, games=0, wins=0, share=share, low=share, high=share, even_share=share)
+
     @model_validator(mode="after")
     def _check_share(self) -> Self:
-        if not isclose(self.share, self.wins / self.games) or self.low > self.high:
+        share = self.even_share if self.is_bundled_net else self.wins / self.games
+        if not isclose(self.share, share) or self.low > self.high:
             raise ValueError("the win rate does not match the games or its interval")
         return self
+
+    @property
+    def is_bundled_net(self) -> bool:
+        """Whether the net is the bundled net itself."""
+        return self.games == 0
 
     @property
     def is_weaker(self) -> bool:
@@ -54,6 +66,8 @@ class BundledNetResult(BaseModel):
     @property
     def summary(self) -> str:
         """The result as a phrase that follows the net's name: "wins 62 % against the bundled net (...)"."""
+        if self.is_bundled_net:
+            return "is the bundled net"
         details = f"{100 * self.low:.0f}-{100 * self.high:.0f} %, {self.games} games"
         if self.even_share < 1 / 2:
             details += f"; an equal net wins {100 * self.even_share:.0f} %"

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,7 +19,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import START, StateBuilder
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.learning.test_related_nets import crowned
+from tests.unit.managers.deciders.learning.test_related_nets import crowned, with_outpaced_game
 
 HEX, MORE = "hex8_2p", "hex8_3p"
 
@@ -83,3 +84,13 @@ def test_a_champion_that_cannot_be_read_is_logged_and_changes_nothing(cluster, t
     assert not looked(cluster, NodeFolder(tmp_path), HEX, MORE)
     (line,) = [it.message for it in caplog.records]
     assert line.startswith(f"{MORE} cannot start from the champion of {HEX}: ")
+
+
+@pytest.mark.parametrize(
+    ("promotion", "attempts"),
+    [({}, 1), ({"auto_promote": False}, 0), ({"skip_gauntlet": True}, 0), ({"max_promotions_per_day": 1}, 0)],
+)
+def test_later_attempts_respect_the_promotion_settings(tmp_path, monkeypatch, promotion, attempts):
+    monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
+    requests = looked(with_outpaced_game(), NodeFolder(tmp_path), HEX, "hexagonal_2p", promotion=promotion)
+    assert len(requests) == attempts

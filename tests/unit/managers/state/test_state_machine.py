@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.state import commands as asked
 from managers.state.cluster_state import ClientLastResult, ClusterState, CommandResult, StateTransition
 from managers.state.commands import CommandEnvelope, decode, encode
@@ -206,6 +207,9 @@ def _queue_everything(cluster: StateBuilder, net: str) -> None:
     )
     cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2, "scale": "ladder"}))
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
+    cluster.count_games(5, game="square19_4p")
+    cluster.do(asked.AddNet(game="square19_4p", sha256=net, size_bytes=1, version=1, parent=None))
+    cluster.do(build_bundled_promotion(cluster.learner("square19_4p"), net))
     running = cluster.enqueue(selfplay())
     cluster.lease(running)
     cluster.do(asked.ExpireLeases(node="n1", session=3))

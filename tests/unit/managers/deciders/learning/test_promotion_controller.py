@@ -274,3 +274,14 @@ def test_a_first_gauntlet_of_an_earlier_release_promotes_nothing_and_is_marked_f
     assert controller.outdated == {stem}
     unfinalized = world.state.model_copy(update={"form": "ringrift.state/2"})
     assert controller.decide(unfinalized, world.now).commands
+
+
+@pytest.mark.parametrize(("parent", "current"), [(C, B), (None, A)])
+def test_training_continues_from_a_submitted_net_only_if_it_is_an_adapted_champion(parent, current):
+    world = GauntletState()
+    world.force_promote(A)
+    world.force_promote(C, game="hexagonal_2p")
+    world.do(add_net_command(B).model_copy(update={"parent": parent}))
+    world.examined(B)
+    world.apply_decision(decided(world))
+    assert (world.learner().champion, world.learner().current) == (B, current)
