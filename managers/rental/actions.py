@@ -11,8 +11,7 @@ DESTROY_S = 120.0  # a destroyed machine normally leaves its provider's list wit
 
 def machines_to_destroy(ledger: Ledger, now: float, again_s: float) -> list[Rental]:
     """Machines to destroy now, the most urgent first; the request is repeated every `again_s` until they are gone."""
-    ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.machine_id)
-    due = (rental for rental in ending if now - rental.called_at >= again_s)
+    due = (rental for rental in _ending_machines(ledger) if now - rental.called_at >= again_s)
     return sorted(due, key=lambda rental: (bool(rental.called_at and rental.absent_at), rental.called_at))
 
 
@@ -22,11 +21,9 @@ def explain_runaway_cost_risk(ledger: Ledger, now: float) -> str:
         if error := ledger.account_status(provider).trouble:
             return f"cannot list the machines at {provider}: {error}"
 
-    ending = (
-        rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING and rental.is_still_billed
-    )
+    ending = (rental for rental in _ending_machines(ledger) if rental.is_still_billed)
     ended_before = now - DESTROY_S - 2 * ledger.listing_allowance_s
-    late = sorted(rental.name for rental in ending if rental.machine_id and rental.since < ended_before)
+    late = sorted(rental.name for rental in ending if rental.since < ended_before)
     others = f" and {len(late) - 1} more" if len(late) > 1 else ""
     return f"could not destroy {late[0]}{others}" if late else ""
 
@@ -71,6 +68,13 @@ def mark_resumed(ledger: Ledger, rental: Rental, now: float) -> Ledger:
     if present is None or present.phase is not RentalPhase.DRAINING:
         return ledger
     return ledger.with_rentals(with_phase(present, RentalPhase.JOINED, now))
+
+
+def _ending_machines(ledger: Ledger) -> list[Rental]:
+    """The machines that the renter has to destroy. One that is proving its own shutdown is left alone."""
+    self_ending = {proof.shutdown_machine for proof in ledger.proofs.values()}
+    ending = (rental for rental in ledger.rentals.values() if rental.phase is RentalPhase.ENDING)
+    return [rental for rental in ending if rental.machine_id and rental.name not in self_ending]
 
 
 def _update_rental(ledger: Ledger, name: str, changes: dict[str, float]) -> Ledger:

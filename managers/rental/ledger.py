@@ -12,6 +12,7 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
+from managers.rental.proof.records import Proof
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
@@ -185,6 +186,8 @@ class Ledger(StateRecord):
     failed_starts: Count = 0  # failed starts since a machine last joined
     useless: Count = 0  # machines that were idle although there was work, since one last did something
     failed_at: Time = 0.0  # when a machine last added to `failed_starts` or `useless`
+    proofs: dict[str, Proof] = Field(default_factory=dict)  # by provider
+    is_trial: bool = False  # the rental ends when the proof has finished
     plan: RentalPlan = RentalPlan()  # the plan in force
     settings_plan: RentalPlan = RentalPlan()  # the values that were last taken from a node's settings
     trusted_from: Time = 0.0  # from this time on, listings show all machines that an earlier renter may have ordered
@@ -269,11 +272,22 @@ class Ledger(StateRecord):
 
     def with_renting_resumed(self) -> "Ledger":
         """Return a copy in which renting continues after it has ended by itself. `end_all_at` is left as it is."""
-        return self.model_copy(update={"end": None, "is_closed": False, "exhausted_budget": 0.0})
+        # A proof that has failed or was cut short starts over.
+        proofs = {
+            provider: proof
+            for provider, proof in self.proofs.items()
+            if proof.has_passed or (proof.pending_steps and self.end is None)
+        }
+        ledger = self.model_copy(update={"proofs": proofs, "is_trial": False})
+        return ledger.model_copy(update={"end": None, "is_closed": False, "exhausted_budget": 0.0})
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""
         return self.model_copy(update={"rentals": {**self.rentals, **{rental.name: rental for rental in rentals}}})
+
+    def with_proof(self, provider: str, proof: Proof) -> "Ledger":
+        """Return a copy with a provider's proof added or replaced."""
+        return self.model_copy(update={"proofs": {**self.proofs, provider: proof}})
 
     def with_rentals_closed(self, rental: Rental, *others: Rental) -> "Ledger":
         """Return a copy without these rentals. Their costs and games move to the totals of past machines."""

@@ -24,7 +24,7 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
         return _end_all_machines(ledger, now, "all machines are being shut down")
 
     if ledger.end is not None:
-        ledger = _release_machines(ledger, list(ledger.rentals.values()), now, ledger.end.reason)
+        ledger = release_machines(ledger, list(ledger.rentals.values()), now, ledger.end.reason)
 
     if left_s <= ending_s + MINUTE_S * settings.drain_minutes:
         if not surplus_machines(ledger):  # or else the money may be short only because of machines that leave anyway
@@ -32,13 +32,13 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
         if left_s <= ending_s:
             return _end_all_machines(ledger, now, "the budget is used up")
         staying = [rental for rental in ledger.rentals.values() if rental.phase in STAYING]
-        return _release_machines(ledger, staying, now, "the budget is almost used up")
+        return release_machines(ledger, staying, now, "the budget is almost used up")
 
     surplus = surplus_machines(ledger)
     for rental in surplus:
         if _is_too_expensive(rental) and rental.phase in ALIVE:  # or else the same offer would be rented again
             ledger = record_failed_start(ledger, rental, now)
-    return _release_machines(ledger, surplus, now, "the rented machines exceed the plan's limit on number or price")
+    return release_machines(ledger, surplus, now, "the rented machines exceed the plan's limit on number or price")
 
 
 def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
@@ -75,7 +75,7 @@ def _is_too_expensive(rental: Rental) -> bool:
     return 0 < rental.dollars_per_hour_max < rental.running_hourly_price
 
 
-def _release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:
+def release_machines(ledger: Ledger, rentals: list[Rental], now: float, reason: str) -> Ledger:
     """Drain machines that work, and end those that have not begun."""
     next_phases = {RentalPhase.JOINED: RentalPhase.DRAINING, RentalPhase.STARTING: RentalPhase.ENDING}
     return ledger.with_rentals(

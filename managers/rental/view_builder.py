@@ -7,6 +7,7 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.proof.records import JOB_STEPS
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
@@ -16,6 +17,7 @@ from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
 
 FIRST_ELO = 1200.0  # the Elo that a game counts with until it has a rated champion
+RECENT_S = 600.0  # how long a finished job stays in the view; it covers a change of the renting node
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +54,8 @@ def build_cluster_view(
         work="selfplay" if limit is None or limit.machines else "",
         elo=sum((search_adjusted_elo(learner) or FIRST_ELO) - FIRST_ELO for learner in state.learners.values()),
         join_problem=join_problem,
+        recent_jobs=tuple(job for job in state.jobs.recent_jobs(state.now - RECENT_S) if job.kind in JOB_STEPS),
+        plays_gauntlets=not settings.promotion.skip_gauntlet,
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
         count_delay_s=game_counting_delay_s(state),

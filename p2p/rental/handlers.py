@@ -3,6 +3,7 @@
 GET  /costs
 POST /admin/budget         {"budget_dollars": 20, "max_nodes": 12}, or {"allow_dollars": 50, "request_id": "..."}
 GET  /cluster/rental       the ledger, for other own nodes
+POST /cluster/rental-check  a step of the proof, from the node that rents
 GET  /cluster/traffic      this machine's network counters, for the node that rents
 GET  /package/{digest}     the RingRift that rented machines install; only their orders have the digest
 """
@@ -68,6 +69,7 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
         "GET /costs": get_costs,
         "POST /admin/budget": set_budget,
         "GET /cluster/rental": ledger,
+        "POST /cluster/rental-check": renting.machine_checks.handle_request,
         "GET /cluster/traffic": traffic,
         "GET /package/{digest}": package,
     }

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 URLS = {"vast": "https://console.vast.ai", "runpod": "https://api.runpod.io/v2"}
 URL = "RENTAL_URL"  # variable with another address of the provider
 KEY = "RENTAL_KEY"  # variable with the key, if it no longer has the provider's name
+USER_AGENT = "ringrift"  # Runpod is reported to refuse requests without this header
 TIMEOUT_S = 30.0
 RESPONSE_BYTES = 1 << 16
 IDENTITIES = {  # variables with the id of this machine and the key for it, by provider
@@ -56,7 +57,7 @@ def self_destruct(environment: Mapping[str, str]) -> str:
         connection = connect(url.netloc, timeout=TIMEOUT_S)
         content = None if body is None else json.dumps(body)
         try:
-            headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+            headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json", "User-Agent": USER_AGENT}
             connection.request(method, url.path + path.format(machine), content, headers)
             response = connection.getresponse()
             refused = b'"success":false' in response.read(RESPONSE_BYTES).replace(b" ", b"")

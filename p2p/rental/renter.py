@@ -18,6 +18,10 @@ from managers.rental.ledger import Ledger, Rental
 from managers.rental.limits import release_over_limits
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.offer_ranking import MatchedOffer
+from managers.rental.proof import machine_checks
+from managers.rental.proof.records import ProofStep, StepResult
+from managers.rental.proof.steps import advance_proofs
+from managers.rental.proof.verdict import apply_proof_verdicts, explain_order_hold, forget_expired_proofs
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,
@@ -46,6 +50,8 @@ INVITED_S = 3600.0  # how long a machine can join, on top of the time that it ma
 
 logger = logging.getLogger(__name__)
 Clock = Callable[[], float]  # unix seconds
+# Asks a node to carry out a step. It returns None while that runs, and raises RingriftError without a response.
+RequestCheck = Callable[[str, ProofStep], Awaitable[StepResult | None]]
 
 
 class RenterClusterProtocol(Protocol):
@@ -133,6 +139,7 @@ class Renter:
             return
         cluster = self._cluster.view()
         now = self._clock()
+        self.ledger = forget_expired_proofs(self.ledger, now)
         to_resume = self._scaling.machines_to_resume(self.ledger, cluster)
         await run_concurrently(to_resume, self._undrain_machine, NODE_CALLS)
 
@@ -169,6 +176,10 @@ class Renter:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
         while count and self._may_order(deadline):
             plan = self.ledger.plan
+            holds = [self._explain_order_hold(request.provider) for request in plan.machines]
+            if plan.budget_dollars and holds and all(holds):
+                self.waits = "; ".join(dict.fromkeys(holds))
+                return
             choices = await self._fetch_all_offers()
             if self.ledger.plan != plan:  # the offers may be for other machines
                 continue
@@ -200,7 +211,12 @@ class Renter:
             headroom, self.waits = self._scaling.count_rentable_machines(self.ledger, cluster, self._clock())
             if not headroom:
                 break
-            choice, self.waits = self._scaling.best_offer(self.ledger, choices, self._clock())
+            holds = {provider: self._explain_order_hold(provider) for provider in self._providers}
+            allowed_choices = [choice for choice in choices if not holds[choice.request.provider]]
+            if choices and not allowed_choices:
+                self.waits = holds[choices[0].request.provider]
+                break
+            choice, self.waits = self._scaling.best_offer(self.ledger, allowed_choices, self._clock())
             if choice is None:
                 break
 
@@ -213,6 +229,9 @@ class Renter:
             if not (is_rented and choice.offer.is_pool):
                 choices.remove(choice)
         return ordered
+
+    def _explain_order_hold(self, provider: str) -> str:
+        return explain_order_hold(self.ledger, provider, self._settings)
 
     def _may_order(self, deadline: float) -> bool:
         return self._refusals < REFUSALS_MAX and self._clock() < deadline and self._cluster.holds_renter_role()
@@ -293,6 +312,23 @@ class Renter:
                     subject=provider,
                 )
 
+    # ---- RENTAL_PROOF ----
+
+    async def check_machines(self, request_check: RequestCheck) -> None:
+        """Ask machines to carry out their steps of the proof, and record their results."""
+        for rental, step in machine_checks.list_due_checks(self.ledger):
+            if not self._cluster.holds_renter_role():
+                return
+            if step is ProofStep.SHUTDOWN:  # recorded first, because the machine may be gone before it responds
+                self.ledger = machine_checks.record_shutdown_request(self.ledger, rental)
+            try:
+                result = await request_check(rental.node_name, step)
+            except RingriftError as error:
+                self.ledger = machine_checks.record_call_error(self.ledger, rental, one_line(str(error)))
+                continue
+            if result is not None:
+                self.ledger = machine_checks.record_check_result(self.ledger, rental.name, result, self._clock())
+
     # ---- IDLE_SHUTDOWN ----
 
     async def manage_machines(self) -> None:
@@ -308,9 +344,13 @@ class Renter:
         ledger = ledger_updates.accrue_running_costs(before, now)
         ledger = extend_deadlines_after_pause(ledger, pause_s, now)
         self._watched_at = now
-        ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
+        cluster = self._cluster.view()
+        ledger = update_rental_phases(ledger, cluster, self._settings, now)
+        ledger = advance_proofs(ledger, cluster, self._settings, now)
+        ledger = apply_proof_verdicts(ledger, self._settings, now)
         self.ledger = release_over_limits(ledger, self._settings, now)
         self._log_phase_changes(before)
+        self._log_proof_results(before)
         try:
             await self.save_ledger()
         except StorageError as error:  # machines must still be destroyed
@@ -407,6 +447,12 @@ class Renter:
             await self._cluster.remove_node(node)
         except RingriftError as error:  # the leader forgets it later, because it is silent
             logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
+
+    def _log_proof_results(self, before: Ledger) -> None:
+        for provider, proof in self.ledger.proofs.items():
+            logged_count = len(before.proofs[provider].results) if provider in before.proofs else 0
+            for result in proof.results[logged_count:]:
+                logger.info("proof at %s, step %s: %s (%s)", provider, result.step, result.outcome, result.detail)
 
     def _log_phase_changes(self, before: Ledger) -> None:
         for name in before.rentals.keys() | self.ledger.rentals.keys():

@@ -39,11 +39,13 @@ from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
 from p2p.rental.guest_check import demote_guests_not_in_ledger
 from p2p.rental.launch_spec import build_launch_spec
 from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.proof.check_calls import MachineCheckRunner, request_machine_check
 from p2p.rental.providers.provider_factory import URLS, open_provider_client
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.source_package import SourcePackage, build_source_package
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.transport.client.signed_calls import CallError
+from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 
@@ -92,6 +94,7 @@ class RentalService:
         self._wakes = set[asyncio.Event]()  # setting these makes the services run at once
         self.renter: Renter | None = None  # set while this node has the role
         self.package: SourcePackage | None = None  # the source that rented machines download from this node
+        self.machine_checks = MachineCheckRunner(copy_environment())
         self._duty = node.duties.register(
             RENTAL, STEP_S, is_pending=lambda: bool(keys and self.ledger.rentals) and self.other_renting_node is None
         )
@@ -114,7 +117,7 @@ class RentalService:
 
     @property
     def services(self) -> tuple[Service, ...]:
-        """The services under their public names; none without keys."""
+        """The services under their public names. Those that rent need an API key."""
         periodic = self._periodic_runner
         poll_s = poll_interval_s(self._settings)
         role_s = min(ROLE_S, poll_s)
@@ -124,9 +127,11 @@ class RentalService:
             Service(name="AUTO_SCALING", run=periodic(check_s, self._scale_up), progress_s=STEP_S + check_s),
             Service(name="IDLE_SHUTDOWN", run=periodic(poll_s, self._manage_machines), progress_s=STEP_S),
             Service(name="RENTAL_DRAIN", run=periodic(poll_s, self._drain), progress_s=STEP_S),
+            Service(name="RENTAL_PROOF", run=periodic(poll_s, self._check_machines), progress_s=STEP_S),
             Service(name="RENTAL_TRAFFIC", run=periodic(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
-        return services if self._keys else ()
+        renter_services = services if self._keys else ()
+        return (*renter_services, *self.machine_checks.services)
 
     def _periodic_runner(self, interval_s: float, action: Action) -> Callable[[Beat], Coroutine[Any, Any, None]]:
         async def run(beat: Beat) -> None:
@@ -160,6 +165,10 @@ class RentalService:
     async def _drain(self) -> None:
         if self.renter is not None:
             await self.renter.drain()
+
+    async def _check_machines(self) -> None:
+        if self.renter is not None:
+            await self.renter.check_machines(partial(request_machine_check, self._calls))
 
     async def _poll_traffic(self) -> None:
         if self.renter is not None:

@@ -99,6 +99,12 @@ class RentalSettings(RentalPlan):
     start_minutes: float = Field(
         default=20, gt=0, le=1000, description="time allowed for a rented machine to start and join the cluster"
     )
+    trial_minutes: float = Field(
+        default=60,
+        gt=0,
+        le=10_000,
+        description="time allowed for each step that the first two machines must pass, such as a training run",
+    )
     drain_minutes: float = Field(
         default=10, ge=0, le=1000, description="time allowed for a machine to finish its jobs and have its files copied"
     )

@@ -363,7 +363,7 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
     cloud = Cloud("vast", hosts=0)
     cloud.market.hosts |= {f"h{it}": Host(f"h{it}", 0.4, 0.262 + it / 500, dearer=dearer) for it in range(10)}
     wish = MachineRequest(provider="vast", spot=True, max_dollars_per_hour=0.3005)
-    settings = RentalSettings(machines=(wish,), budget_dollars=100, max_nodes=10, start_minutes=100)
+    settings = RentalSettings(machines=(wish,), budget_dollars=100, max_nodes=10, start_minutes=100, follow_gains=False)
 
     async def work(provider: Provider) -> None:
         renter = make_renter(cloud, provider, settings)

@@ -80,7 +80,7 @@ class NightRun:
         owner.settings["rental"] = {
             "machines": machines, "max_nodes": MACHINES, "budget_dollars": BUDGET_DOLLARS, "vast_url": cloud.url,
             "check_seconds": 10.0, "lag_seconds": 10.0, "proof_seconds": 5.0,  # the fake provider is prompt
-            "drain_minutes": 1.5,
+            "drain_minutes": 1.5, "follow_gains": False,  # the faults need three machines from the start
         }  # fmt: skip
         self.suspended_file, self.slept_s = cloud.folder / "suspended", 0.0
         self.suspended_file.write_bytes(struct.pack("d", 0.0))

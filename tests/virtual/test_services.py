@@ -287,6 +287,21 @@ def test_a_rented_machine_without_its_cluster_ends_itself(cluster):
     cluster.wait(lambda: end_machine.called, 180)
 
 
+@exercises("RENTAL_PROOF", "RENTAL_CHECKS")
+def test_a_rented_machine_passes_the_proof_and_shuts_itself_down(cluster):
+    market = open_market(cluster)
+    plan = ("rental.machines=[{provider: vast}]", "rental.budget_dollars=10", "rental.proof_seconds=4")
+    learning = [setting for setting in LEARNS if setting != COMPUTES]
+    owner = start(cluster, "a", *plan, "rental.drain_minutes=0.1", *learning, environment=API_KEY)
+    (machine,) = cluster.wait(market.existing)
+    end_machine = mock.Mock(side_effect=lambda _: market.destroy(machine.machine_id))
+    rebind(cluster.patch, {self_destruct: end_machine})
+    cluster.start_guest("a", COMPUTES, token=machine.order.environment["RENTAL_TOKEN"], environment=RENTED_MACHINE)
+    cluster.wait(lambda: end_machine.called)
+    cluster.wait(lambda: owner.renting.ledger.proofs["vast"].has_passed)
+    assert {result.outcome for result in owner.renting.ledger.proofs["vast"].results} == {"passed"}
+
+
 def start_rented_guests(cluster, count):
     market = open_market(cluster, count)
     plan = ("rental.machines=[{provider: vast}]", "rental.budget_dollars=10", "rental.check_seconds=5")

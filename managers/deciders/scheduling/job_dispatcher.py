@@ -40,6 +40,7 @@ from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, Self
 from managers.deciders.scheduling.teams import is_open_ended, process_count
 from managers.deciders.scheduling.training_limits import RUN_S, rank_helper_nodes
 from managers.deciders.scheduling.trial_scheduler import member_trial_slots
+from managers.rental.proof.records import JOB_STEPS, PROOF_MACHINES
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, RequeueJob
@@ -393,15 +394,27 @@ class JobPlacer:
         if job.kind == "training":
             busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
         busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
-        if not (foreign or busy or len(set(rank_counts.values())) > 1):
+        unproven = self._unproven_rentals(job)
+        if not (foreign or busy or unproven or len(set(rank_counts.values())) > 1):
             return ranked
 
         def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
             ranks, local_ranks = rank_counts.get(node, (0, 0))
-            return node not in with_gpu, node in busy, node in foreign, -ranks, -local_ranks
+            return node not in with_gpu, node in busy, node not in unproven, node in foreign, -ranks, -local_ranks
 
         return sorted(ranked, key=penalties)
+
+    def _unproven_rentals(self, job: Job) -> set[str]:
+        """Return the first rented machines if their proof still needs this kind of job. They are preferred for it."""
+        if job.kind not in JOB_STEPS:
+            return set()
+        rented = {node for node, member in self._state.members.items() if member.is_rented}
+        if not 0 < len(rented) <= PROOF_MACHINES:
+            return set()
+        rented_jobs = (past for past in reversed(self._state.jobs.finished.values()) if past.node in rented)
+        is_proven = any(past.kind == job.kind and past.status is JobStatus.SUCCEEDED for past in rented_jobs)
+        return set() if is_proven else rented
 
     def _ddp_rank_counts(self, job: Job) -> Mapping[str, tuple[int, int]]:
         """How many ranks a training run could have on each node: with a DDP group, and on that machine alone."""

@@ -26,6 +26,7 @@ from p2p.membership.voters.divergence import StateDigests
 from p2p.membership.voters.records import VotersResponse
 from p2p.membership.voters.status_reports import VoterReport
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
+from p2p.rental.proof.check_calls import MachineCheckRequest, MachineCheckResponse
 from p2p.training.ddp_invitation import DdpInvitation
 from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 
@@ -268,6 +269,16 @@ PEER_ROUTES = (
             "the ledger of rented machines, for the cluster's own nodes",
             Ledger,
             NODES,
+        )
+    ),
+    deny_guests(
+        Route(
+            "POST",
+            "/cluster/rental-check",
+            NODES,
+            "have this rented machine compare its GPUs with the CPU, or shut itself down",
+            MachineCheckResponse,
+            MachineCheckRequest,
         )
     ),
     deny_guests(get("/cluster/spending", "the total cost of rented machines over time", SpendingHistory, NODES)),

@@ -15,6 +15,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger, machine_node_name
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.proof.records import ProofStep, StepResult, passed
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
@@ -22,9 +23,10 @@ from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember
 from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest
 from tests.clouds.account import Account
-from tests.clouds.market import HOUR, Market, RentedMachine, State
+from tests.clouds.market import HOUR, Market, MarketError, RentedMachine, State
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.cluster.machine_speeds import GpuMachines
 from tests.sim.cluster.resources import DiskSpace, InternetLink
@@ -107,6 +109,16 @@ class SimulatedFleet:
 
     async def remove_node(self, node: str) -> None:
         await self._write(RemoveMember(node=node))
+
+    async def _run_check(self, node: str, step: ProofStep) -> StepResult:
+        """Carry out a step of the proof, as a machine with a correct GPU does."""
+        machine_id = next((name for name, fake in self.nodes.items() if fake.name == node and fake.up), None)
+        if machine_id is None:
+            raise CallError(node, "no response")
+        if step is ProofStep.SHUTDOWN:
+            with suppress(MarketError):
+                self.market.destroy(machine_id)
+        return passed(step, "simulated")
 
     async def _write(self, body: CommandPayload) -> None:
         applied = asyncio.Event()
@@ -201,6 +213,7 @@ class SimulatedFleet:
             tasks.create_task(self._repeat(settings.check_seconds, renter.scale_up))
             tasks.create_task(self._repeat(POLL_S, renter.manage_machines))
             tasks.create_task(self._repeat(POLL_S, renter.drain))
+            tasks.create_task(self._repeat(POLL_S, lambda: renter.check_machines(self._run_check)))
             tasks.create_task(self._repeat(COPIED_S, self._copy))
 
     async def release_all(self) -> None:

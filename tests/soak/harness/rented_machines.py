@@ -120,6 +120,7 @@ class Owner:
             "machines": [{"provider": cloud.provider, "gpu": "RTX 4090"}],
             f"{cloud.provider}_url": cloud.url,
             "check_seconds": 2.0, "lag_seconds": 8.0, "proof_seconds": 2.0, "start_minutes": 2.0, "drain_minutes": 0.2,
+            "follow_gains": False,  # these nodes compute nothing
             **rental,
         }  # fmt: skip
         node = {**cloud.places.owner, "metrics_port": 0, "health_port": 0, "disable_local_tasks": True}

@@ -2,7 +2,9 @@
 
 import time
 from contextlib import nullcontext
+from unittest.mock import AsyncMock
 
+from managers.rental.proof.records import ProofStep, passed
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.rental.orphan_shutdown import LOST_MINUTES
 from tests.clouds.account import Account
@@ -20,5 +22,7 @@ def open_market(cluster, hosts=1):
     market = Market([Host(f"host-{number}", traffic_price=price) for number in range(hosts)], time.time, timings)
     account = nullcontext(Account(market))
     cluster.patch.setattr("p2p.rental.service.open_provider_client", lambda *_: account)
+    gpu_check = AsyncMock(return_value=passed(ProofStep.GPU, "virtual"))
+    cluster.patch.setattr("p2p.rental.proof.check_calls.check_gpus", gpu_check)
     cluster.settings += (f"rental.vast_url={UNUSED_URL}", f"rental.source={UNUSED_URL}/source.tar")
     return market

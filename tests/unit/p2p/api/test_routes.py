@@ -83,7 +83,7 @@ PATHS = (
     | {("POST", "/cluster/notifications"): {V, W}}
     | {("POST", f"/cluster/games/{'a' * 64}"): {V, W}, ("POST", "/cluster/shards"): {V, W}}
     | {("GET", f"/cluster/{what}"): {V, W} for what in ("shards", "traffic", "spending", "audit-policy")}
-    | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits", "log-tails/17")}
+    | {("POST", f"/cluster/{what}"): {V, W} for what in ("handover", "audits", "log-tails/17", "rental-check")}
     | {(method, "/cluster/runs/training-1"): {V, W} for method in ("GET", "POST")}
     | {("GET", "/cluster/runs/training-1/group"): {V, W}}
     | {("POST", f"/cluster/runs/training-1/{what}"): {V, W} for what in ("helpers", "rounds", "team")}

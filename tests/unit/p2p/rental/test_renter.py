@@ -37,6 +37,7 @@ class Fleet(OfflineClusterStub):
             max_nodes=machines,
             max_dollars_per_hour=max(5, machines),
             budget_dollars=budget,
+            follow_gains=False,
         )
         self.market = Market([Host(f"h{number}", traffic_price=CENT) for number in range(3 * machines)], self.now)
         self.account, self._poller = RateLimitedAccount(self.market), TrafficPoller(self, self.now)

@@ -1,0 +1,92 @@
+"""What the ledger stores about the proof at one provider."""
+
+from enum import StrEnum
+from typing import Annotated
+
+from pydantic import Field
+
+from managers.state.records.base import Name, StateRecord, Text, Time
+
+PROOF_MACHINES = 2  # the most machines at a time until the proof has passed
+
+
+class ProofStep(StrEnum):
+    """The steps of a proof, in the order in which they normally finish."""
+
+    JOIN = "join"
+    GPU = "gpu"
+    TRAINING = "training"
+    GAUNTLET = "gauntlet"
+    SHUTDOWN = "shutdown"
+
+
+JOB_STEPS = frozenset({ProofStep.TRAINING, ProofStep.GAUNTLET})  # their values are also the kinds of their jobs
+
+
+class StepOutcome(StrEnum):
+    """How a step ended."""
+
+    PASSED = "passed"
+    SKIPPED = "skipped"  # the step does not apply to these machines, and does not hold up the proof
+    FAILED = "failed"
+
+
+class StepResult(StateRecord):
+    """The result of a step, for the whole proof or for one machine."""
+
+    step: ProofStep
+    outcome: StepOutcome
+    detail: Text
+
+
+class Proof(StateRecord):
+    """The progress of the proof at one provider."""
+
+    results: tuple[StepResult, ...] = ()  # finished steps
+    machine_results: dict[str, StepResult] = Field(default_factory=dict)  # the latest result of each machine, by name
+    first_joined_at: Time | None = None
+    polled_at: Time = 0.0  # the latest poll at which the provider had a machine
+    waited_s: Annotated[float, Field(ge=0)] = 0.0  # how long machines have run since the proof last advanced
+    shutdown_machine: Name | None = None  # the machine that is to shut itself down; the renter does not destroy it
+    is_shutdown_requested: bool = False
+    call_error: Text = ""  # why the latest request to a machine got no response
+
+    @property
+    def failure(self) -> StepResult | None:
+        """The step that failed, if any did."""
+        return next((result for result in self.results if result.outcome is StepOutcome.FAILED), None)
+
+    @property
+    def pending_steps(self) -> list[ProofStep]:
+        """The steps that still have to finish. There are none after a failure."""
+        finished_steps = {result.step for result in self.results}
+        return [] if self.failure else [step for step in ProofStep if step not in finished_steps]
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether all steps have finished and none has failed."""
+        return not self.pending_steps and self.failure is None
+
+    def with_result(self, result: StepResult) -> "Proof":
+        """Return a copy in which a step has finished."""
+        changes = {"results": (*self.results, result), "waited_s": 0.0, "shutdown_machine": None, "call_error": ""}
+        return self.model_copy(update=changes)
+
+    def with_machine_result(self, machine: str, result: StepResult) -> "Proof":
+        """Return a copy with the latest result of a machine."""
+        return self.model_copy(update={"machine_results": {**self.machine_results, machine: result}})
+
+
+def passed(step: ProofStep, detail: str) -> StepResult:
+    """Build the result of a step that has passed."""
+    return StepResult(step=step, outcome=StepOutcome.PASSED, detail=detail)
+
+
+def skipped(step: ProofStep, detail: str) -> StepResult:
+    """Build the result of a step that does not apply."""
+    return StepResult(step=step, outcome=StepOutcome.SKIPPED, detail=detail)
+
+
+def failed(step: ProofStep, detail: str) -> StepResult:
+    """Build the result of a step that has failed."""
+    return StepResult(step=step, outcome=StepOutcome.FAILED, detail=detail)
