@@ -14,7 +14,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -185,6 +185,10 @@ night: $(VENV)/dev.stamp kernels  ## as root: an owner rents three real nodes ov
 	@command -v wirefilter >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends vde-switch vde-wirefilter; }
 	rm -rf $(OUT)/night
 	$(BIN)/python -m tests.soak.rented_night $(OUT)/night
+
+rent-soak: $(VENV)/dev.stamp kernels  ## `rent --budget` with real nodes: three faults end it cheaply, and gains add machines; CASES='NAME ...' selects
+	rm -rf $(OUT)/rent-soak
+	$(BIN)/python -m tests.soak.rented_budget $(OUT)/rent-soak $(if $(CASES),--cases $(CASES))
 
 night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GPUs
 	$(BIN)/python -m tests.sim.night --all

@@ -10,10 +10,13 @@ from managers.rental.ledger_updates import accrue_running_costs
 from managers.rental.limits import budget_runway_s
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, grant_allowance
+from managers.rental.proof.records import Proof
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
+from ringrift_core.errors import PreconditionError
 
 DAY_H = 24
+TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; run `ringrift-p2p rent --end-all` first"
 
 
 class MachineCosts(StateRecord):
@@ -62,6 +65,8 @@ class CostReport(StateRecord):
     unspent_dollars: Dollars = 0.0
     allowance: BudgetAllowance | None = None  # the latest `rent --budget`
     end: RentalEnd | None = None  # why renting has ended before the budget was spent
+    proofs: dict[str, Proof] = Field(default_factory=dict)  # the steps that the first machines must pass, by provider
+    is_trial: bool = False  # renting ends after those steps
     is_exhausted: bool = False  # renting has ended because only the budget's reserve is left
     end_all: bool = False  # a user has asked to destroy all machines, so none is rented
     end_all_lifted: bool = False  # the request that this report responds to has cancelled an earlier `end_all`
@@ -81,6 +86,7 @@ class BudgetChangeRequest(StateRecord):
     # Allows this much more spending from now, and chooses the machines and limits that no user has set.
     allow_dollars: Annotated[float, Field(gt=0, le=ALLOWANCE_DOLLARS_MAX)] | None = None
     request_id: Name | None = None  # required with `allow_dollars`, so that a retry does not renew the amount
+    trial: bool = False  # spend `allow_dollars` only on a new proof with two machines, then end renting
 
     @model_validator(mode="after")
     def _check_allowance(self) -> Self:
@@ -88,6 +94,8 @@ class BudgetChangeRequest(StateRecord):
             raise ValueError("allow_dollars and request_id must be sent together; use any unique text as the id")
         if self.allow_dollars is not None and (self.budget_dollars is not None or self.end_all):
             raise ValueError("allow_dollars cannot be combined with budget_dollars or end_all")
+        if self.trial and self.allow_dollars is None:
+            raise ValueError("trial needs allow_dollars")
         return self
 
 
@@ -111,6 +119,8 @@ def apply_budget_request(
     if request.allow_dollars is not None:
         if ledger.allowance is not None and ledger.allowance.request_id == request.request_id:
             return ledger
+        if request.trial and ledger.rentals:
+            raise PreconditionError(TRIAL_WHILE_RENTING)
         ledger = accrue_running_costs(ledger, now)
         ledger = grant_allowance(ledger, request.allow_dollars, providers, now, request.request_id)
 
@@ -118,7 +128,8 @@ def apply_budget_request(
     plan = RentalPlan.model_validate({**dict(ledger.plan), **changes})
     if request.end_all:
         return ledger.model_copy(update={"plan": plan, "end_all_at": now})
-    return ledger.model_copy(update={"plan": plan, "end_all_at": 0.0}).with_renting_resumed()
+    ledger = ledger.model_copy(update={"plan": plan, "end_all_at": 0.0}).with_renting_resumed()
+    return ledger.model_copy(update={"is_trial": True, "proofs": {}}) if request.trial else ledger
 
 
 def build_cost_report(
@@ -166,6 +177,8 @@ def build_cost_report(
         unspent_dollars=ledger.unspent_dollars,
         allowance=ledger.allowance,
         end=ledger.end,
+        proofs=ledger.proofs,
+        is_trial=ledger.is_trial,
         is_exhausted=ledger.is_exhausted,
         end_all=bool(ledger.end_all_at),
         traffic_dollars=ledger.traffic_dollars,

@@ -18,6 +18,7 @@ from managers.state.printable_line import one_line
 from p2p.node.display import NodeDisplay
 from p2p.node.orchestrator import Node
 from p2p.node.shutdown_signals import ShutdownState
+from p2p.rental.proof.trial_report import ProofProgress, is_trial_over
 from p2p.rental.service import RentalService
 from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.errors import RingriftError
@@ -45,6 +46,22 @@ async def accompany_rental(node: Node, stop: ShutdownState, display: NodeDisplay
         await _end_rental(renting, node.local.settings.rental, stop, display)
 
 
+async def accompany_trial(
+    node: Node, stop: ShutdownState, display: NodeDisplay, *, request: BudgetChangeRequest
+) -> None:
+    """Begin a trial, show its steps, and return when its machines are gone. Any stop signal ends it."""
+    renting = node.renting
+    await renting.set_budget(request)
+    progress = ProofProgress(display.show_message)
+    while not stop.requested.is_set():
+        costs = renting.cost_report()
+        progress.show_changes(costs)
+        if is_trial_over(costs):
+            break
+        await _wait_unless_stopped(stop)
+    await _end_rental(renting, node.local.settings.rental, stop, display)
+
+
 async def _apply_budget(renting: RentalService, dollars: float, stop: ShutdownState, display: NodeDisplay) -> None:
     """Apply the budget as soon as the cluster accepts writes, unless another node is renting."""
     last_error = ""
@@ -65,8 +82,10 @@ async def _apply_budget(renting: RentalService, dollars: float, stop: ShutdownSt
 
 async def _report_until_stopped(renting: RentalService, stop: ShutdownState, display: NodeDisplay) -> None:
     last_message = None
+    progress = ProofProgress(display.show_message)
     while not stop.requested.is_set():
         costs = renting.cost_report()
+        progress.show_changes(costs)
         message = _describe_end(costs)
         if message is not None and message != last_message:
             display.show_message(message)

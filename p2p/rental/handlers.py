@@ -20,6 +20,7 @@ from p2p.rental.service import RentalService
 from p2p.rental.traffic_poller import read_network_counters
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
+from ringrift_core.errors import PreconditionError
 
 NO_KEY = (
     "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"
@@ -46,6 +47,8 @@ def build_rental_handlers(renting: RentalService, elsewhere: PeerQueryForwarder)
         was_ending_all = bool(renting.ledger.end_all_at)
         try:
             await renting.set_budget(budget)
+        except PreconditionError as error:
+            raise RequestError(str(error), 409) from error
         except ValidationError as error:
             raise RequestError(
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"

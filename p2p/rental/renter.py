@@ -21,7 +21,12 @@ from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.proof import machine_checks
 from managers.rental.proof.records import ProofStep, StepResult
 from managers.rental.proof.steps import advance_proofs
-from managers.rental.proof.verdict import apply_proof_verdicts, explain_order_hold, forget_expired_proofs
+from managers.rental.proof.verdict import (
+    apply_proof_verdicts,
+    end_stalled_trial,
+    explain_order_hold,
+    forget_expired_proofs,
+)
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,
@@ -116,6 +121,7 @@ class Renter:
         self._watched_at = ledger.charged_at or clock()
         self._refusals = 0  # consecutive refused orders in the present check
         self._refused = RefusalTracker()
+        self._refusal = ""  # why the latest order was refused; "" if it was not
         self._error = ""  # the error that prevents renting in the present check
         self._recent_errors = deque(("", ""), maxlen=2)  # errors of the last two checks; one alone raises no alarm
         self.useful: int | None = None  # how many of the plan's machines the cluster could use at the latest check
@@ -157,6 +163,7 @@ class Renter:
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
             self.waits = self._error = one_line(str(error))
+        self.ledger = end_stalled_trial(self.ledger, self._refusal or self.waits, self._settings, self._clock())
         self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
     async def _fetch_all_offers(self) -> list[MatchedOffer]:
@@ -249,6 +256,7 @@ class Renter:
         except (OrderRefusedError, StorageError) as error:
             logger.warning("no machine was rented: %s", error)
             self.waits = one_line(str(error))
+            self._refusal = self.waits
             if isinstance(error, OrderRefusedError):  # offers are often taken by others
                 self._refused.record_refusal(offer, error, self._clock())
             else:
@@ -265,6 +273,7 @@ class Renter:
             gpu = offer.gpu or "no GPU"
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, gpu, offer.provider, offer.dollars_per_hour)
             self.ledger = ledger_updates.record_order_accepted(self.ledger, name, machine_id, self._clock())
+        self._refusal = ""
         await self.save_ledger()
         return True
 

@@ -41,6 +41,7 @@ ON_LOOPBACK = (
     "tests.soak.planted_problems FOLDER --cause disk",
     "tests.soak.proxied_dashboard FOLDER --servers nginx --plies 2",
     "tests.soak.quiet_cluster FOLDER --minutes 10",
+    "tests.soak.rented_budget FOLDER --cases never-join",
     "tests.soak.settings_elections FOLDER --nodes 3 --kills 1",
     "tests.soak.slurm_loop FOLDER",
     "tests.soak.stopped_raft FOLDER --minutes 1",

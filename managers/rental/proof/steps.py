@@ -39,9 +39,10 @@ def advance_proofs(ledger: Ledger, cluster: ClusterView, settings: RentalSetting
             ledger = ledger.with_proof(provider, proof.model_copy(update={"shutdown_machine": None}))
         return ledger
 
-    providers = {rental.provider for rental in ledger.rentals.values()} | ledger.proofs.keys()
+    rentals = [rental for rental in ledger.rentals.values() if rental.machine_id]  # other orders may still be refused
+    providers = {rental.provider for rental in rentals} | ledger.proofs.keys()
     for provider in sorted(providers):
-        machines = [rental for rental in ledger.rentals.values() if rental.provider == provider]
+        machines = [rental for rental in rentals if rental.provider == provider]
         proof = ledger.proofs.get(provider) or _begin_proof(machines, now)
         ledger = ledger.with_proof(provider, _observe_machines(proof, machines, cluster, now))
         ledger = _finish_steps(ledger, provider, machines, cluster, settings)

@@ -71,6 +71,16 @@ def apply_proof_verdicts(ledger: Ledger, settings: RentalSettings, now: float) -
     return release_machines(ledger, machines, now, reason)
 
 
+def end_stalled_trial(ledger: Ledger, wait_reason: str, settings: RentalSettings, now: float) -> Ledger:
+    """Fail a trial that has had no machine for as long as a start may take. `wait_reason` says why it has none."""
+    if not ledger.is_trial or ledger.allowance is None or ledger.rentals or ledger.end_all_at or ledger.is_exhausted:
+        return ledger
+    active_at = max([ledger.allowance.at, *(proof.polled_at for proof in ledger.proofs.values())])
+    if now - active_at < MINUTE_S * settings.start_minutes:
+        return ledger
+    return ledger.with_end(RentalEndCause.PROOF_FAILED, f"no machine could be rented: {wait_reason}", now)
+
+
 def _may_another_provider_work(
     ledger: Ledger, failures: Mapping[str, StepResult], settings: RentalSettings, now: float
 ) -> bool:

@@ -22,7 +22,7 @@ from p2p.cli.target_node import (
 )
 
 if TYPE_CHECKING:
-    from managers.rental.cost_report import CostReport
+    from managers.rental.cost_report import BudgetChangeRequest, CostReport
     from managers.rental.ledger import Ledger
     from p2p.cli.node_commands.rent_preview import SettingsLoader
     from p2p.rental.ledger_file import LedgerFile
@@ -55,6 +55,13 @@ BudgetOption = Annotated[
         help="Allow this much more spending from now, and choose machines for it. A restart does not renew it.",
     ),
 ]
+TrialOption = Annotated[
+    bool,
+    typer.Option(
+        "--trial",
+        help="Only test renting with two machines, and write a report. Spends at most 3 dollars, or --budget.",
+    ),
+]
 AdvertiseOption = Annotated[
     str | None,
     typer.Option(metavar="HOST:PORT", help="Public address at which rented machines reach the node that this starts."),
@@ -70,6 +77,7 @@ def rent(
     dry_run: DryRunOption = False,
     budget: BudgetOption = None,
     advertise: AdvertiseOption = None,
+    trial: TrialOption = False,
 ) -> None:
     """Rent machines for the cluster with a budget or as set in a file, or show what is rented.
 
@@ -83,9 +91,9 @@ def rent(
     from p2p.transport.client.errors import NodeUnreachable
 
     dollars = None if budget is None else parse_budget(budget)
-    has_plan = not end_all and (file is not None or dollars is not None)
-    if end_all and dollars is not None:
-        raise typer.BadParameter("use either --budget or --end-all")
+    has_plan = not end_all and (file is not None or dollars is not None or trial)
+    if end_all and (dollars is not None or trial):
+        raise typer.BadParameter(f"use either {'--trial' if trial else '--budget'} or --end-all")
     if not has_plan and (dry_run or advertise is not None):
         option = "--dry-run" if dry_run else "--advertise"
         raise typer.BadParameter(f"{option} needs a FILE or --budget, and cannot be combined with --end-all")
@@ -107,8 +115,12 @@ def rent(
             return
         costs = None
 
+    load = partial(load_rental_settings, file, data_dir, advertise)
+    if trial:
+        from p2p.cli.node_commands.rent_trial import run_trial
+
+        raise typer.Exit(run_trial(load, target, costs, dollars, dry_run=dry_run, as_json=as_json))
     if costs is None:
-        load = partial(load_rental_settings, file, data_dir, advertise)
         raise typer.Exit(rent_with_new_node(load, dollars, dry_run=dry_run, as_json=as_json))
     if has_plan:
         rent_at_running_node(loaded, target, costs, dollars, dry_run=dry_run, as_json=as_json)
@@ -255,25 +267,28 @@ def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
     )
 
 
-def run_machine_renter_node(loaded: "LoadedSettings", *, as_json: bool, dollars: float | None = None) -> int:
-    """Run a node that rents, in the foreground, with the `dollars` of --budget. Returns the exit code."""
+def run_machine_renter_node(
+    loaded: "LoadedSettings", *, as_json: bool, dollars: float | None = None, trial: "BudgetChangeRequest | None" = None
+) -> int:
+    """Run a renting node in the foreground, with the `dollars` of --budget or for a `trial`. Returns the exit code."""
     import asyncio
 
     from p2p.cli.commands.loop import run_foreground_node
-    from p2p.node.foreground_rental import accompany_rental
+    from p2p.node.foreground_rental import accompany_rental, accompany_trial
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
     from p2p.rental.stopped_node import save_plan_for_next_start
     from ringrift_core.errors import StorageError
 
     ledger_file = open_ledger_file(loaded)
-    if dollars is None:
+    if dollars is None and trial is None:
         asyncio.run(save_plan_for_next_start(ledger_file, loaded.settings.rental.plan))
     token_file = loaded.settings.node.admin_token_file
     if token_file is not None and not token_file.exists():
         create_admin_token(token_file)
 
-    options = NodeRunOptions(must_listen=True, companion=partial(accompany_rental, dollars=dollars))
+    companion = partial(accompany_rental, dollars=dollars) if trial is None else partial(accompany_trial, request=trial)
+    options = NodeRunOptions(must_listen=True, companion=companion)
     with inhibit_sleep(inhibitor_command()) as problem:
         if problem:
             warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")

@@ -153,7 +153,7 @@ def _find_running_node_blockers(costs: CostReport, plan: RentalPlan, node: str) 
 # ---- no node is running ----
 
 
-def preview_stopped_node(load: SettingsLoader, dollars: float | None) -> RentPreview:
+def preview_stopped_node(load: SettingsLoader, dollars: float | None, *, is_trial: bool = False) -> RentPreview:
     """Preview starting a node with the file's plan and the `dollars` of --budget."""
     loaded = load(None)
     folder = NodeFolder(loaded.settings.node.data_dir.absolute())
@@ -175,6 +175,8 @@ def preview_stopped_node(load: SettingsLoader, dollars: float | None) -> RentPre
         ledger = EMPTY_LEDGER.model_copy(update={"start_budget": dollars})
 
     # Apply the command to a copy of the ledger.
+    if is_trial:  # a trial never counts as a restart
+        ledger = ledger.model_copy(update={"is_closed": True})
     is_new_budget = False
     if dollars is None:
         ledger = plan_edits.apply_plan_for_rent(ledger, loaded.settings.rental.plan)

@@ -127,11 +127,11 @@ class Owner:
         node |= {"advertise": advertise} if advertise else {}
         self.settings = {"node": {**node, "disk_floor_gb": 0}, "rental": values}
 
-    def start(self, **variables: str) -> subprocess.Popen[bytes]:
+    def start(self, *options: str, **variables: str) -> subprocess.Popen[bytes]:
         """The one command; it brings up the node in this folder, or gives the running one the plan."""
         self._file.write_text(json.dumps(self.settings))
         with self.folder.with_suffix(".log").open("ab") as log:
-            words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder)])
+            words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder), *options])
             return subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
 
     async def cost_report(self) -> CostReport | None:
