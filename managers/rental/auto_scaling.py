@@ -195,7 +195,7 @@ def _explain_no_renting(ledger: Ledger, cluster: ClusterView) -> str:
         return "no machines are wanted"
     if cluster.join_problem:
         return cluster.join_problem
-    if 0 < ledger.plan.budget_dollars <= ledger.exhausted_budget:
+    if ledger.is_exhausted:
         return "the budget is used up, except for its reserve; raise it to continue"
     return ""
 

@@ -17,6 +17,8 @@ class RentedNodeActivity:
     is_withdrawn: bool = False  # its games failed verification
     gpu_computes: bool | None = None  # None: unknown, or no job needs a GPU
     traffic: TrafficReading | None = None  # the latest reading of its network counters
+    evaluations: Mapping[str, int] = field(default_factory=dict)  # positions evaluated in its selfplay, by game
+    only_plays_with_nets: bool = False  # it has jobs, and all of them are selfplay with a net
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,3 +34,4 @@ class ClusterView:
     count_delay_s: float = 0.0  # how far the game counts may lag behind in a large cluster
     recent_jobs: tuple[Job, ...] = ()  # training runs and gauntlets that are active or have just ended, for the proof
     plays_gauntlets: bool = True
+    net_sizes: Mapping[str, str] = field(default_factory=dict)  # the size of each game's current net

@@ -73,6 +73,9 @@ class Rental(StateRecord):
     gpu_idle_since: Time = 0.0  # since when no GPU has computed although one should; 0 while one does
     traffic: TrafficCostMeter = TrafficCostMeter()
     traffic_dollars: Dollars = 0.0  # the part of `dollars` that is for traffic
+    evaluations: dict[str, Count] = Field(default_factory=dict)  # its node's counts by game at `heard_at`
+    work: Annotated[float, Field(ge=0)] = 0.0  # the selfplay that it did in `work_hours` (offer_ranking.py)
+    work_hours: Annotated[float, Field(ge=0)] = 0.0  # the time in which its speed was measured
 
     @property
     def node_name(self) -> str:
@@ -112,6 +115,8 @@ class MachineTypeStats(StateRecord):
     hours: Annotated[float, Field(ge=0)] = 0.0
     dollars: Dollars = 0.0
     games: Count = 0
+    work: Annotated[float, Field(ge=0)] = 0.0
+    work_hours: Annotated[float, Field(ge=0)] = 0.0
 
     def plus_rental(self, rental: Rental, now: float) -> "MachineTypeStats":
         """Return the statistics with a machine's hours, cost and games up to `now` added."""
@@ -119,6 +124,8 @@ class MachineTypeStats(StateRecord):
             hours=self.hours + max(0.0, now - rental.planned_at) / HOUR_S,
             dollars=self.dollars + rental.dollars,
             games=self.games + rental.games,
+            work=self.work + rental.work,
+            work_hours=self.work_hours + rental.work_hours,
         )
 
 

@@ -11,6 +11,7 @@ from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
 from managers.rental.limits import ALIVE
+from managers.rental.offer_ranking import record_work
 from managers.rental.provider import MachineStatus
 from ringrift_core.config.rental_section import RentalSettings
 
@@ -40,7 +41,7 @@ def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalS
         elif rental.phase is RentalPhase.STARTING:
             starting.append(_update_starting_phase(_apply_node_activity(rental, node, now), settings, now, gone=gone))
         elif rental.phase in {RentalPhase.JOINED, RentalPhase.DRAINING}:
-            updated = _apply_node_activity(rental, node, now)
+            updated = _apply_node_activity(record_work(rental, cluster, now), node, now)
             if released := _release_if_faulty(updated, node, settings, now):
                 faulty.append(released)
             else:

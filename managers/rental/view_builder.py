@@ -45,6 +45,8 @@ def build_cluster_view(
             is_withdrawn=node in observed.withdrawn,
             gpu_computes=_is_gpu_active(member, jobs.get(node, ()), observed.reports.get(node)),
             traffic=observed.traffic.get(node),
+            evaluations=_count_evaluations(state, node),
+            only_plays_with_nets=_are_all_net_selfplay(jobs.get(node, ())),
         )
         for node, member in state.members.items()
         if member.is_guest
@@ -56,10 +58,24 @@ def build_cluster_view(
         join_problem=join_problem,
         recent_jobs=tuple(job for job in state.jobs.recent_jobs(state.now - RECENT_S) if job.kind in JOB_STEPS),
         plays_gauntlets=not settings.promotion.skip_gauntlet,
+        net_sizes=_list_net_sizes(state),
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
         count_delay_s=game_counting_delay_s(state),
     )
+
+
+def _count_evaluations(state: ClusterState, node: str) -> dict[str, int]:
+    return {game: learner.data[node].evaluations for game, learner in state.learners.items() if node in learner.data}
+
+
+def _are_all_net_selfplay(jobs: Sequence[Job]) -> bool:
+    return bool(jobs) and all(job.kind == "selfplay" and uses_gpu(job.task) for job in jobs)
+
+
+def _list_net_sizes(state: ClusterState) -> dict[str, str]:
+    learners = state.learners.items()
+    return {game: learner.nets[learner.current].arch for game, learner in learners if learner.current is not None}
 
 
 def _is_gpu_active(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:

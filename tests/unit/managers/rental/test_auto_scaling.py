@@ -105,12 +105,12 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
     )
 
 
-def test_offers_with_most_games_for_their_money_come_first():
+def test_offers_with_most_work_for_their_money_come_first():
     it = LedgerHarness()
     fast, slow, new = it.offer(0.8, "fast"), it.offer(0.4, "slow", gpu="GTX 1080"), it.offer(0.6, "new", gpu="L40")
     kinds = {
-        machine_type(fast): MachineTypeStats(hours=1, games=4000),
-        machine_type(slow): MachineTypeStats(hours=1, games=400),
+        machine_type(fast): MachineTypeStats(work_hours=1, work=4000),
+        machine_type(slow): MachineTypeStats(work_hours=1, work=400),
     }
     ledger = it.ledger.model_copy(update={"past_kinds": kinds})
     assert [

@@ -1,0 +1,64 @@
+"""Machines are compared by their speed, whatever they were given to play."""
+
+import pytest
+
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.machine_health import update_rental_phases
+from managers.rental.offer_ranking import MatchedOffer, rank_offers
+from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.state.commands import ReportSelfplayCount
+from managers.state.records.learners import SelfplayCount
+from ringrift_core.config.schema import Settings
+from tests.fake_gpu.cost_model import NETS, batch_s
+from tests.support.builders.cluster_state import GAME
+from tests.support.builders.rented_fleet import MeteredFleet
+from tests.unit.managers.rental.ledger_harness import WISH, LedgerHarness
+
+
+def measure_speed(board, size, gpu="RTX 4090", training_minutes=()):
+    harness = LedgerHarness()
+    harness.join("aa")
+    game = f"{board}_2p"
+    evaluations = 0
+    for minute in range(5):
+        harness.later(60)
+        is_playing = minute not in training_minutes
+        if is_playing:
+            evaluations += round(60 * 1024 / batch_s(f"NVIDIA GeForce {gpu}", board, size, 1024))
+        node = RentedNodeActivity(is_heard=True, evaluations={game: evaluations}, only_plays_with_nets=is_playing)
+        view = ClusterView({"guest.aa": node}, net_sizes={game: size})
+        harness.ledger = update_rental_phases(harness.ledger, view, harness.settings, harness.now)
+    (stats,) = harness.ledger.stats_by_type.values()
+    return stats.work / stats.work_hours
+
+
+def test_one_gpu_measures_about_the_same_on_every_board_and_a_slower_one_measures_less():
+    for size in {size for _, size in NETS}:
+        by_board = [measure_speed(board, size) for board in {board for board, _ in NETS}]
+        assert max(by_board) < 1.1 * min(by_board)
+    speeds = [measure_speed(board, size) for board, size in NETS]
+    assert max(speeds) < 1.7 * min(speeds)
+    assert max(measure_speed(board, size, "RTX 3070") for board, size in NETS) < min(speeds)
+
+
+def test_training_does_not_make_a_machine_look_slow():
+    assert measure_speed("hex8", "nano", training_minutes=(2, 3)) == pytest.approx(measure_speed("hex8", "nano"))
+
+
+def test_the_view_has_the_counts_and_tells_playing_from_idling():
+    fleet = MeteredFleet(machines=2)
+    playing, idle = fleet.nodes
+    fleet.start(playing)
+    fleet.start(idle, job=None)
+    count = SelfplayCount(games=1, rows=10, evaluations=160)
+    fleet.cluster.submit(ReportSelfplayCount(game=GAME, node=playing, count=count))
+    view = build_cluster_view(fleet.cluster.state, Settings(), RenterObservations())
+    assert (view.nodes[playing].evaluations, view.net_sizes) == ({GAME: 160}, {GAME: "nano"})
+    assert [view.nodes[node].only_plays_with_nets for node in fleet.nodes] == [True, False]
+
+
+def test_a_cheap_host_with_too_few_cores_comes_last():
+    harness = LedgerHarness()
+    offers = (harness.offer(0.1, cores=2), harness.offer(0.5, cores=16), harness.offer(0.4, cores=4))
+    ranked = rank_offers(harness.ledger, [MatchedOffer(WISH, offer) for offer in offers])
+    assert [choice.offer.cores for choice in ranked] == [4, 16, 2]
