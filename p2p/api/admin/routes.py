@@ -219,7 +219,8 @@ ADMIN_ROUTES = (
     ),
     post(
         "/admin/budget",
-        "set the budget for rented machines, and which ones to rent; `end_all` destroys them all",
+        "set the budget for rented machines, and which ones to rent; `end_all` destroys them all, and a later "
+        "request without it resumes renting",
         BudgetChangeRequest,
         CostReport,
         forwarded=False,
