@@ -192,6 +192,7 @@ rent-soak: $(VENV)/dev.stamp kernels  ## `rent --budget` with real nodes: three 
 
 night-sim: $(VENV)/dev.stamp  ## simulated nights on 10, 100 and 1,000 rented GPUs
 	$(BIN)/python -m tests.sim.night --all
+	$(BIN)/python -m tests.sim.budget_nights
 
 environments: $(VENV)/run.stamp  ## the demo's main steps on conda-forge's oldest and newest supported Python, and with the lowest dependencies
 	$(BIN)/python -m tests.soak.environments $(ENVIRONMENTS)

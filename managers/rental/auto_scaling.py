@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from managers.rental.cluster_view import ClusterView
+from managers.rental.gain_tracking import count_earned_machines
 from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key
 from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
@@ -80,6 +81,8 @@ class AutoScaler:
             message = pause
         elif count >= plan.max_nodes:
             message = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
+        elif count >= useful == count_earned_machines(ledger, cluster):
+            message = f"more than {useful} machines are rented only after a measured gain in strength"
         elif count >= useful:
             message = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
         elif max(ledger.failed_starts, ledger.useless) < FAILURES:
@@ -165,6 +168,8 @@ class AutoScaler:
 def count_useful_machines(ledger: Ledger, cluster: ClusterView) -> int:
     """How many of the plan's machines the cluster can use now."""
     wanted = ledger.plan.max_nodes if cluster.work else 0
+    if (earned := count_earned_machines(ledger, cluster)) is not None:
+        wanted = min(wanted, earned)
     return wanted if cluster.useful_machines is None else min(wanted, cluster.useful_machines)
 
 

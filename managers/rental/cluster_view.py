@@ -22,6 +22,16 @@ class RentedNodeActivity:
 
 
 @dataclass(frozen=True, slots=True)
+class GameProgress:
+    """Whether a game is getting stronger. Times are unix seconds, and 0 if there is no such event."""
+
+    gained_at: float = 0.0  # the latest promotion of a net trained here whose gain is confirmed
+    stalled_since: float = 0.0  # the nets since then have failed enough tests for a pause
+    failed_at: float = 0.0  # the latest failure of a kind of job that keeps failing
+    failure: str = ""  # which jobs those are, and their error
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterView:
     """The cluster at one moment; view_builder.py builds it."""
 
@@ -35,3 +45,7 @@ class ClusterView:
     recent_jobs: tuple[Job, ...] = ()  # training runs and gauntlets that are active or have just ended, for the proof
     plays_gauntlets: bool = True
     net_sizes: Mapping[str, str] = field(default_factory=dict)  # the size of each game's current net
+    progress: Mapping[str, GameProgress] | None = None  # by active game; None if `rental.follow_gains` is off
+    settings_revision: int = 0
+    paused_games: tuple[str, ...] | None = None  # `ClusterState.rental_paused_games`; None before schema 3
+    trained_elo: float = 0.0  # the sum of the champions' Elo above the bundled and other supplied nets

@@ -205,7 +205,6 @@ def _costs_by_machine_type(ledger: Ledger) -> tuple[MachineTypeCosts, ...]:
     """The kinds of machines, with their shares of the Elo that was gained while machines were rented."""
     kinds = ledger.stats_by_type
     games = sum(stats.games for stats in kinds.values())
-    elo_gain = 0.0 if ledger.elo_before is None else ledger.elo - ledger.elo_before
 
     def build_row(kind: str, stats: MachineTypeStats) -> MachineTypeCosts:
         has_cost = stats.dollars > 0
@@ -215,7 +214,7 @@ def _costs_by_machine_type(ledger: Ledger) -> tuple[MachineTypeCosts, ...]:
             dollars=stats.dollars,
             games=stats.games,
             games_per_dollar=stats.games / stats.dollars if has_cost else None,
-            elo_per_dollar=elo_gain * stats.games / games / stats.dollars if has_cost and games else None,
+            elo_per_dollar=ledger.rented_elo * stats.games / games / stats.dollars if has_cost and games else None,
         )
 
     return tuple(build_row(kind, stats) for kind, stats in kinds.items())

@@ -15,7 +15,7 @@ from pydantic import Field, field_validator
 from managers.rental.proof.records import Proof
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter
-from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
+from managers.state.records.base import Count, Elo, Game, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
 FORMAT = "ringrift.rental/3"  # docs/formats/rental.md
@@ -174,6 +174,20 @@ class BudgetAllowance(StateRecord):
     chosen_plan: RentalPlan  # the plan that follows from the amount; other values in force come from a user
 
 
+class GainTracking(StateRecord):
+    """What the present budget has gained with the present settings; gain_tracking.py updates it."""
+
+    since: Time  # earlier gains, tests and failures do not count
+    budget_dollars: Dollars
+    settings_revision: Count
+    start_dollars: Dollars  # the total spending at `since`
+    renewed_at: Time  # the time of the latest gain in any game, or else `since`
+    renewed_dollars: Dollars  # the total spending at `renewed_at`
+    machines: Count  # the most machines that may be rented now
+    gained_at: dict[str, Time] = Field(default_factory=dict)  # the latest gain of each game that has had one
+    paused_games: tuple[Game, ...] = ()
+
+
 class Ledger(StateRecord):
     """Everything that a cluster has rented."""
 
@@ -205,6 +219,10 @@ class Ledger(StateRecord):
     allowance: BudgetAllowance | None = None
     start_budget: Dollars | None = None  # the `--budget` with which a node was last started, to recognize a restart
     is_closed: bool = False  # a person has left `rent` with Ctrl-C, so the next `rent` is not a restart
+    gains: GainTracking | None = None  # None until a machine has joined, or if `rental.follow_gains` is off
+    surplus_since: Time | None = None  # since when more machines have been rented than the cluster can use
+    trained_elo: Elo | None = None  # the latest `ClusterView.trained_elo`; None while nothing is rented
+    rented_elo: Elo = 0.0  # how much that has risen while machines were rented
 
     @field_validator("form")
     @classmethod
@@ -248,6 +266,11 @@ class Ledger(StateRecord):
         return 0 < self.plan.budget_dollars <= self.exhausted_budget
 
     @property
+    def paused_games(self) -> tuple[str, ...]:
+        """The games that rented machines should not play."""
+        return () if self.gains is None else self.gains.paused_games
+
+    @property
     def unspent_dollars(self) -> float:
         """The rest of the budget."""
         return max(0.0, self.plan.budget_dollars - self.spent_dollars)
@@ -286,7 +309,8 @@ class Ledger(StateRecord):
             if proof.has_passed or (proof.pending_steps and self.end is None)
         }
         ledger = self.model_copy(update={"proofs": proofs, "is_trial": False})
-        return ledger.model_copy(update={"end": None, "is_closed": False, "exhausted_budget": 0.0})
+        gains = self.gains if self.end is None and self.rentals else None
+        return ledger.model_copy(update={"end": None, "gains": gains, "is_closed": False, "exhausted_budget": 0.0})
 
     def with_rentals(self, *rentals: Rental) -> "Ledger":
         """Return a copy with these rentals added or replaced."""

@@ -6,12 +6,15 @@ of them count at their full price with traffic, whatever their phase.
 
 from itertools import accumulate
 
+from managers.rental.cluster_view import ClusterView
+from managers.rental.gain_tracking import count_earned_machines
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import record_failed_start, with_phase
 from ringrift_core.config.rental_section import RentalSettings
 
 ENDING_PROOFS = 10  # the budget reserves this multiple of `proof_seconds` for destroying, since providers fail
 RELEASE_S = 1.0  # each further machine delays the average end by this much, due to the providers' rate limits
+SURPLUS_S = 1800.0  # a bottleneck must last this long, so that its measurement reflects the previous release
 MINUTE_S = 60.0
 ALIVE = frozenset({RentalPhase.STARTING, RentalPhase.JOINED, RentalPhase.DRAINING})
 
@@ -41,6 +44,30 @@ def release_over_limits(ledger: Ledger, settings: RentalSettings, now: float) ->
     return release_machines(ledger, surplus, now, "the rented machines exceed the plan's limit on number or price")
 
 
+def release_unneeded(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
+    """Drain the machines that gains do not justify, and those that the cluster has long been unable to use."""
+    kept_count = count_earned_machines(ledger, cluster)
+    if kept_count is None:
+        return ledger
+    reason = "recent gains in strength do not justify this many machines"
+    staying = [rental for rental in ledger.rentals.values() if rental.phase in STAYING]
+
+    # With no work at all, machines are released as idle instead, and may return (machine_health.py).
+    surplus_since = None
+    if cluster.useful_machines and cluster.useful_machines < len(staying):
+        surplus_since = now if ledger.surplus_since is None else ledger.surplus_since
+        if now - surplus_since >= SURPLUS_S:
+            kept_count = min(kept_count, cluster.useful_machines)
+            reason = cluster.limit_reason
+            surplus_since = None
+    ledger = ledger.model_copy(update={"surplus_since": surplus_since})
+
+    # Keep the machines that are training or testing a net, and then the joined and oldest ones.
+    busy_nodes = {name for name, node in cluster.nodes.items() if node.is_busy}
+    staying.sort(key=lambda rental: (rental.node_name not in busy_nodes, *_seniority(rental)))
+    return release_machines(ledger, staying[kept_count:], now, reason)
+
+
 def shutdown_reserve_s(settings: RentalSettings, machines: int) -> float:
     """For how long the money must still last when this many machines begin to be destroyed."""
     return ENDING_PROOFS * settings.proof_seconds + RELEASE_S * max(0, machines - 1)
@@ -60,7 +87,7 @@ def surplus_machines(ledger: Ledger) -> list[Rental]:
     affordable = [rental for rental in staying if not _is_too_expensive(rental)]
 
     # Keep the joined and oldest machines, as far as the limits on their number and total price allow.
-    affordable.sort(key=lambda rental: (rental.phase is not RentalPhase.JOINED, rental.planned_at))
+    affordable.sort(key=_seniority)
     rates = accumulate(rental.running_hourly_price for rental in affordable[: plan.max_nodes])
     kept_count = sum(not exceeds_limit(rate, plan.max_dollars_per_hour) for rate in rates)
     return [*surplus, *reversed(affordable[kept_count:])]
@@ -69,6 +96,11 @@ def surplus_machines(ledger: Ledger) -> list[Rental]:
 def exceeds_limit(dollars: float, limit: float) -> bool:
     """Whether a sum of prices is above a limit by more than its rounding error."""
     return dollars > limit + 1e-9
+
+
+def _seniority(rental: Rental) -> tuple[bool, float]:
+    """A sort key that puts joined machines first, and among them the oldest."""
+    return rental.phase is not RentalPhase.JOINED, rental.planned_at
 
 
 def _is_too_expensive(rental: Rental) -> bool:

@@ -25,9 +25,7 @@ DEAD = frozenset({MachineStatus.FAILED, MachineStatus.STOPPED})
 
 def update_rental_phases(ledger: Ledger, cluster: ClusterView, settings: RentalSettings, now: float) -> Ledger:
     """Advance each machine that has joined, does not start, is lost or idle, or is confirmed to be gone."""
-    if ledger.rentals:
-        before = cluster.elo if ledger.elo_before is None else ledger.elo_before
-        ledger = ledger.model_copy(update={"elo": cluster.elo, "elo_before": before})
+    ledger = _record_elo(ledger, cluster)
 
     ended = list[Rental]()
     faulty = list[Rental]()
@@ -64,6 +62,20 @@ def extend_deadlines_after_pause(ledger: Ledger, pause_s: float, now: float) -> 
     if pause_s <= 0:
         return ledger
     return ledger.with_rentals(*(postpone(rental) for rental in ledger.rentals.values() if rental.phase in ALIVE))
+
+
+def _record_elo(ledger: Ledger, cluster: ClusterView) -> Ledger:
+    """Add up the Elo that is gained while machines are rented. Earlier releases read `elo` and `elo_before`."""
+    if not ledger.rentals:
+        return ledger.model_copy(update={"trained_elo": None})
+    gain = 0.0 if ledger.trained_elo is None else cluster.trained_elo - ledger.trained_elo
+    changes = {
+        "trained_elo": cluster.trained_elo,
+        "rented_elo": ledger.rented_elo + gain,
+        "elo": cluster.elo,
+        "elo_before": cluster.elo if ledger.elo_before is None else ledger.elo_before,
+    }
+    return ledger.model_copy(update=changes)
 
 
 def _record_unproductive(ledger: Ledger, running: Sequence[Rental], faulty: int, now: float) -> Ledger:

@@ -1,20 +1,27 @@
 """Builds the ClusterView from the replicated state and the renting node's own observations. Pure."""
 
 from collections.abc import Container, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from managers.cluster.backlogs import FIRST_GAME_S
 from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
+from managers.deciders.decision import failure_streak
+from managers.deciders.learning.growth import next_size
+from managers.deciders.learning.measured_gains import find_confirmed_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
 from managers.rental.proof.records import JOB_STEPS
 from managers.rental.traffic_costs import TrafficReading
 from managers.rental.useful_machines import count_node_games, find_demand_limit, game_counting_delay_s
 from managers.state.cluster_state import ClusterState
+from managers.state.commands import SetRentalPauses
 from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner
 from managers.state.records.members import Member
 from managers.state.records.rating_lookups import search_adjusted_elo
 from ringrift_core.config.schema import Settings
+from ringrift_core.players.ladder import EXPERT_ELOS
 
 FIRST_ELO = 1200.0  # the Elo that a game counts with until it has a rated champion
 RECENT_S = 600.0  # how long a finished job stays in the view; it covers a change of the renting node
@@ -37,6 +44,9 @@ def build_cluster_view(
     """Build the view in time linear in members and jobs. `join_problem` says why no new machine could join."""
     jobs = state.jobs.assigned_by_node()
     limit = find_demand_limit(state, settings, observed.efficiency)
+    progress = None
+    if settings.rental.follow_gains:
+        progress = {game: _measure_progress(state, settings, game) for game in settings.active_games}
     nodes = {
         node: RentedNodeActivity(
             is_heard=node not in observed.silent,
@@ -62,6 +72,10 @@ def build_cluster_view(
         useful_machines=None if limit is None else limit.machines,
         limit_reason="" if limit is None else limit.reason,
         count_delay_s=game_counting_delay_s(state),
+        progress=progress,
+        settings_revision=0 if state.settings is None else state.settings.revision,
+        paused_games=state.rental_paused_games if state.schema_version >= SetRentalPauses.SINCE else None,
+        trained_elo=sum(map(_measure_trained_elo, state.learners.values())),
     )
 
 
@@ -76,6 +90,35 @@ def _are_all_net_selfplay(jobs: Sequence[Job]) -> bool:
 def _list_net_sizes(state: ClusterState) -> dict[str, str]:
     learners = state.learners.items()
     return {game: learner.nets[learner.current].arch for game, learner in learners if learner.current is not None}
+
+
+def _measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
+    learner = state.learner(game)
+    gain_times = (gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
+    stalled_since = find_stall_time(learner, can_grow=next_size(state, game, settings) is not None)
+    progress = GameProgress(gained_at=max(gain_times, default=0.0), stalled_since=stalled_since or 0.0)
+
+    for kind in ("training", "gauntlet", "selfplay"):
+        streak = failure_streak(state, game, kind)
+        if streak.count < settings.safety.max_consecutive_failures:
+            continue
+        is_played_elsewhere = kind == "selfplay" and state.now - learner.total_data.newest_at < FIRST_GAME_S
+        if not is_played_elsewhere:
+            failure = f"{game} {kind} jobs are failing: {streak.reason}"
+            return replace(progress, failed_at=streak.ended_at, failure=failure)
+    return progress
+
+
+def _measure_trained_elo(learner: Learner) -> float:
+    """Return how far the latest rated champion is above the best net that the owner had without training."""
+    free_elo: float = EXPERT_ELOS[learner.game]
+    latest_elo = free_elo
+    for reign in learner.reigns:
+        if (rating := learner.ladder_ratings.get(reign.sha256)) is not None:
+            latest_elo = rating.elo
+            if learner.nets[reign.sha256].job is None:
+                free_elo = max(free_elo, rating.elo)
+    return max(0.0, latest_elo - free_elo)
 
 
 def _is_gpu_active(member: Member, jobs: Sequence[Job], report: NodeReport | None) -> bool | None:

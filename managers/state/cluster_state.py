@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.records.base import ClusterId, Count, Name, StateRecord, Text, Time
+from managers.state.records.base import ClusterId, Count, Game, Name, StateRecord, Text, Time
 from managers.state.records.experiments import Experiment
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import Learner
@@ -111,6 +111,8 @@ class ClusterState(StateRecord):
     withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
     # When a machine was last ordered; a ledger from before then is incomplete.
     last_rental_at: Time | None = field_added_in_schema(3, None)
+    # Games that rented machines do not play, because they have stopped gaining. Other machines still play them.
+    rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())
     # These two fields are private to schema1/ and are never written.
     schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})
     schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})

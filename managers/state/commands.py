@@ -36,6 +36,7 @@ from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.settings_sections import SyncStrategyName
+from ringrift_core.game.config_key import CONFIG_KEYS
 
 VERSION = 1  # default version of a command, which names the schema that it is encoded in
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)
@@ -197,6 +198,15 @@ class SetWithdrawal(StateRecord):
     kind: Literal["set_withdrawal"] = "set_withdrawal"
     node: GuestName
     withdrawal: WithdrawalRecord
+
+
+class SetRentalPauses(StateRecord):
+    """Name the games that rented machines should not play."""
+
+    SINCE = 3
+
+    kind: Literal["set_rental_pauses"] = "set_rental_pauses"
+    games: Annotated[tuple[Game, ...], Field(max_length=len(CONFIG_KEYS))]
 
 
 class AddViewToken(StateRecord):
@@ -480,7 +490,7 @@ CommandPayload = Annotated[
     | RevokeAdminToken | ReportTrustedAddress | SetSyncStrategy | StartExperiment | ReportExperimentSlots
     | DiscardNodeTrials | EndExperiment | AdoptVariant | TakeRole | YieldRole | SetVoters | ReportSelfplayCount
     | QualifyCandidate | QueueGauntlet | AddNet | Promote | RollBack | SuspendAutoRollbacks | HaltAll | ResumeAll
-    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | FinalizeUpgrade,
+    | ChangeSettings | SetBaseline | LabelNet | SetWithdrawal | SetRentalPauses | FinalizeUpgrade,
     Field(discriminator="kind"),
 ]  # fmt: skip
 

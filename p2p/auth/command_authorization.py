@@ -152,6 +152,7 @@ RIGHTS: Mapping[type, RightCheck] = {
     commands.SetBaseline: _is_trusted_sender,
     commands.SetWithdrawal: _can_withdraw,
     commands.Invite: _holds_renter_role,
+    commands.SetRentalPauses: _holds_renter_role,
     commands.ConfirmRentals: _was_last_renter_role_holder,
     commands.RevokeAdminToken: _is_about_sender,
     commands.RemoveMember: _can_remove_node,

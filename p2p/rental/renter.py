@@ -14,8 +14,9 @@ from typing import Protocol
 from managers.rental import actions, ledger_updates
 from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS, AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView
+from managers.rental.gain_tracking import follow_gains
 from managers.rental.ledger import Ledger, Rental
-from managers.rental.limits import release_over_limits
+from managers.rental.limits import release_over_limits, release_unneeded
 from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.proof import machine_checks
@@ -76,6 +77,9 @@ class RenterClusterProtocol(Protocol):
 
     async def resume(self, node: str) -> None:
         """Give jobs to a draining node again."""
+
+    async def pause_games(self, games: tuple[str, ...]) -> None:
+        """Keep rented machines from playing these games, and let them play all others."""
 
     async def remove_node(self, node: str) -> None:
         """Remove a node that is gone, or never joined."""
@@ -357,6 +361,8 @@ class Renter:
         ledger = update_rental_phases(ledger, cluster, self._settings, now)
         ledger = advance_proofs(ledger, cluster, self._settings, now)
         ledger = apply_proof_verdicts(ledger, self._settings, now)
+        ledger = follow_gains(ledger, cluster, now)
+        ledger = release_unneeded(ledger, cluster, now)
         self.ledger = release_over_limits(ledger, self._settings, now)
         self._log_phase_changes(before)
         self._log_proof_results(before)
@@ -374,12 +380,24 @@ class Renter:
         ending = actions.machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
         staying, until = actions.shutdowns_to_postpone(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._publish_paused_games(cluster))
             tasks.create_task(run_concurrently(departed_nodes, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
                 due = [rental for rental in staying if rental.provider == name]
                 postpone = partial(self._postpone_shutdown, until=until)
                 tasks.create_task(run_concurrently(due, postpone, PROVIDER_CALLS, UPKEEP_S))
+
+    async def _publish_paused_games(self, cluster: ClusterView) -> None:
+        games = self.ledger.paused_games
+        if cluster.paused_games is None or cluster.paused_games == games:
+            return
+        try:
+            await self._cluster.pause_games(games)
+        except RingriftError as error:  # the next poll tries again
+            logger.warning("could not change the games of rented machines yet: %s", error)
+        else:
+            logger.info("games that are paused on rented machines: %s", ", ".join(games) or "none")
 
     async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the machine lists that are older than `age_s`. An unused account is read only every SWEEP_S."""

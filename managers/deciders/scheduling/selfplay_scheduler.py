@@ -123,6 +123,7 @@ class SelfplayScheduler:
         if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
         resting = {wait.game for wait in self.pause_conditions(state, now)}
+        resting.update(state.rental_paused_games)
         shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting}
         return assign_games_to_nodes(state, nodes, shares)
 

@@ -567,6 +567,7 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     commands.Invite: _wrap_plain_reducer(membership.add_invitation),
     commands.ConfirmRentals: _wrap_plain_reducer(membership.demote_unlisted_rentals),
     commands.SetWithdrawal: _wrap_plain_reducer(membership.set_withdrawal),
+    commands.SetRentalPauses: _wrap_plain_reducer(membership.set_rental_pauses),
     commands.AddViewToken: _wrap_plain_reducer(membership.add_view_token),
     commands.SetAdminToken: _wrap_plain_reducer(membership.set_admin_token),
     commands.RevokeAdminToken: _wrap_plain_reducer(membership.revoke_admin_token),

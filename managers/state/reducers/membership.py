@@ -3,7 +3,15 @@
 from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken, SetWithdrawal
+from managers.state.commands import (
+    AddViewToken,
+    ConfirmRentals,
+    Invite,
+    RevokeAdminToken,
+    SetAdminToken,
+    SetRentalPauses,
+    SetWithdrawal,
+)
 from managers.state.records import members
 from managers.state.records.members import Member, NodeTrustOrigin
 from managers.state.records.tokens import AdminTokenRecord, GuestInvitation, ViewToken
@@ -83,6 +91,11 @@ def demote_unlisted_rentals(state: ClusterState, payload: ConfirmRentals, _now: 
 def set_withdrawal(state: ClusterState, payload: SetWithdrawal, _now: float) -> ClusterState:
     """Withdraw or reinstate a guest, which may have left."""
     return state.model_copy(update={"withdrawals": add_withdrawal(state.withdrawals, payload.node, payload.withdrawal)})
+
+
+def set_rental_pauses(state: ClusterState, payload: SetRentalPauses, _now: float) -> ClusterState:
+    """Replace the games that rented machines do not play."""
+    return state.model_copy(update={"rental_paused_games": payload.games})
 
 
 def set_admin_token(state: ClusterState, payload: SetAdminToken, _now: float) -> ClusterState:

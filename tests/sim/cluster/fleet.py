@@ -19,7 +19,7 @@ from managers.rental.proof.records import ProofStep, StepResult, passed
 from managers.rental.provider import MachineLaunchSpec
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.rental.view_builder import RenterObservations, build_cluster_view
-from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember
+from managers.state.commands import CommandPayload, Drain, Invite, RemoveMember, SetRentalPauses
 from managers.state.records.members import NodeTrustOrigin
 from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
@@ -106,6 +106,9 @@ class SimulatedFleet:
 
     async def resume(self, node: str) -> None:
         await self._write(Drain(node=node, draining=False))
+
+    async def pause_games(self, games: tuple[str, ...]) -> None:
+        await self._write(SetRentalPauses(games=games))
 
     async def remove_node(self, node: str) -> None:
         await self._write(RemoveMember(node=node))

@@ -26,7 +26,7 @@ def test_games_and_elo_are_divided_by_the_money_that_their_kind_has_cost():
     it.later(HOUR)
     it.list("aa")
     it.look(aa=1000)
-    ledger = it.ledger.model_copy(update={"elo": 150.0, "elo_before": 50.0})
+    ledger = it.ledger.model_copy(update={"rented_elo": 100.0})
     costs = build_cost_report(ledger, "", [], it.now, nothing_left=False)
     [kind] = costs.kinds
     assert (kind.games, kind.hours) == (1000, 1.0)

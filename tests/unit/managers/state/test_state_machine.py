@@ -136,6 +136,7 @@ def _join_fully(cluster: StateBuilder) -> None:
     cluster.invite("guest.00000001")
     cluster.invite("guest.aaaaaaaa")
     cluster.do(asked.SetWithdrawal(node="guest.aaaaaaaa", withdrawal={"at": 5, "reason": "false games"}))
+    cluster.do(asked.SetRentalPauses(games=(GAME,)))
     cluster.do(asked.Drain(node="guest.00000001"))
     cluster.do(asked.AddViewToken(name="guest.00000002", digest="A" * 43, expires_at=2_000_000))
     cluster.do(asked.SetAdminToken(digest=digest(1), node="n1", session=3))
