@@ -25,13 +25,12 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
     """Update the machines that gains have earned and the paused games. End renting if no game is worth more money."""
     if cluster.progress is None:
         return ledger.model_copy(update={"gains": None})
-    if ledger.gains is not None and ledger.plan.budget_dollars > ledger.gains.budget_dollars:
-        ledger = ledger.with_renting_resumed().model_copy(update={"gains": None})
     if ledger.end is not None or ledger.end_all_at or not ledger.rentals:
         return ledger
 
     tracking = ledger.gains
-    if tracking is None or tracking.settings_revision != cluster.settings_revision:
+    terms = (ledger.plan.budget_dollars, cluster.settings_revision)
+    if tracking is None or (tracking.budget_dollars, tracking.settings_revision) != terms:
         if not _count_working(ledger):
             return ledger
         tracking = _start_tracking(ledger, cluster, now)

@@ -14,7 +14,10 @@ import logging
 import sys
 from dataclasses import dataclass, field, fields, replace
 from math import inf
+from pathlib import Path
 from time import process_time
+
+import yaml
 
 from managers.rental import useful_machines
 from managers.rental.traffic_costs import GB, TrafficPrice
@@ -38,6 +41,8 @@ BUDGET_FACTOR = 1.05  # of the machines' price for the whole night, so the money
 OWNER_CORES, OWNER_MBIT, OWNER_FREE_BYTES = 4, (50, 20), 50 * GB
 RECLAIMED_H = 10.0  # mean time until a spot machine is outbid
 FINE_MAX, COARSENESS = 200, 4  # machines; with more, the simulator takes longer steps
+IMPROVE_PROFILE = Path(__file__).parents[2] / "config/profiles/improve.yaml"
+ROUND_S = 120.0
 POLL_S = 60.0
 POLLED_S = {
     "JOB_REAPER": 30,
@@ -62,6 +67,7 @@ class Scenario:
     gpus: int = 1  # of each machine
     diloco: bool = False
     curve: str = "endless"
+    budget: float = 0.0  # if set, `rent --budget` chooses the plan, and the games start from the bundled nets
 
 
 @dataclass(slots=True)
@@ -73,6 +79,8 @@ class NightResult:
     duties: SimulatedDuties
     polls: list[tuple[float, int, int, int]] = field(default_factory=list)  # time; rented, working, useful machines
     faulty: dict[str, float] = field(default_factory=dict)  # nodes, and since when in unix seconds
+    bills: list[tuple[float, float]] = field(default_factory=list)  # time and dollars
+    paused_nets: dict[str, str] = field(default_factory=dict)  # each game's net when it was first paused or ended
 
 
 ALL = [
@@ -83,8 +91,18 @@ ALL = [
 ALL += [Scenario(100, size="huge")]
 
 
-def build_fleet(scenario: Scenario) -> SimulatedFleet:
-    """The owner's cluster and a market, at the start."""
+def _build_settings(scenario: Scenario) -> Settings:
+    games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
+    if scenario.budget:
+        plan = dict(
+            machines=(MachineRequest(provider="vast"),),
+            max_nodes=min(300, scenario.budget),
+            max_dollars_per_hour=scenario.budget / 5,
+            budget_dollars=scenario.budget,
+        )
+        profile = yaml.safe_load(IMPROVE_PROFILE.read_text())
+        return Settings.model_validate(profile | {"games": tuple(games), "rental": dict(plan)})
+
     price = DOLLARS_PER_HOUR * scenario.gpus
     training = TrainingSettings(size=scenario.size, diloco=scenario.diloco)
     rental = RentalSettings(
@@ -98,14 +116,22 @@ def build_fleet(scenario: Scenario) -> SimulatedFleet:
         max_dollars_per_hour=scenario.machines * scenario.gpus,
         budget_dollars=BUDGET_FACTOR * price * scenario.machines * scenario.hours,
     )
-    games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
-    coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
+    return Settings(games=tuple(games), rental=rental, training=training)
+
+
+def build_fleet(scenario: Scenario) -> SimulatedFleet:
+    """The owner's cluster and a market, at the start."""
+    settings = _build_settings(scenario)
+    price = DOLLARS_PER_HOUR * scenario.gpus
+    coarseness = COARSENESS if scenario.budget or scenario.machines > FINE_MAX else 1
     plan = SimPlan(
-        scenario.seed, Settings(games=tuple(games), rental=rental, training=training),
+        scenario.seed, settings,
         {"owner": OWNER_CORES}, machines=GpuMachines(1, curve=CURVES[scenario.curve]),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip
+    if scenario.budget:
+        plan = replace(plan, round_s=ROUND_S, without=frozenset({"ROLLBACK", "RUN_HELPER"}))
     sim = ClusterSim(plan)
     sim.owner.machines, sim.owner.link, sim.owner.volume = (
         SMALL,
@@ -123,7 +149,7 @@ def build_fleet(scenario: Scenario) -> SimulatedFleet:
             hardware=hardware,
             traffic_price=CENT_PER_GB,
         )
-        for number in range(scenario.machines + 100)
+        for number in range(settings.rental.max_nodes + 100)
     ]
     market = Market(hosts, sim.now, MarketTimings(outbid_h=RECLAIMED_H), scenario.seed)
     return SimulatedFleet(sim, market, RateLimitedAccount(market))
@@ -144,7 +170,12 @@ def simulate(scenario: Scenario, stop_s: float = inf) -> NightResult:
 
 async def _rent(night: NightResult, seconds: float) -> None:
     process = asyncio.create_task(night.fleet.rent(NODES[0]))
-    await asyncio.wait([process], timeout=seconds)
+    sim = night.fleet.sim
+    while sim.t < seconds and not process.done():
+        await asyncio.wait([process], timeout=POLL_S)
+        ledger = night.fleet.renter.ledger
+        if (ledger.end or ledger.exhausted_budget) and not ledger.rentals:
+            break
     if not process.done():
         await night.fleet.release_all()
     await kill(process)
@@ -153,10 +184,15 @@ async def _rent(night: NightResult, seconds: float) -> None:
 def _poll(night: NightResult) -> None:
     fleet, sim = night.fleet, night.fleet.sim
     fleet.check()
-    night.duties.poll()
+    if not night.scenario.budget:  # no figure of those nights reads the duties
+        night.duties.poll()
     working = len(sim.living.non_draining & sim.living.guests)
-    useful = min(night.scenario.machines, inf if fleet.renter.useful is None else fleet.renter.useful)
+    useful = min(fleet.settings.max_nodes, inf if fleet.renter.useful is None else fleet.renter.useful)
     night.polls.append((sim.t, len(fleet.ours()), working, useful))
+    night.bills.append((sim.t, fleet.bill()))
+    ledger = fleet.renter.ledger
+    for game in sim.settings.games if ledger.end else ledger.paused_games:
+        night.paused_nets.setdefault(game, sim.state.learner(game).player)
 
 
 def _plant(night: NightResult, fault: str) -> None:
@@ -179,6 +215,7 @@ def main() -> int:
     for flag in ("--diloco", "--faults", "--details", "--all"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--no-depth-limit", action="store_true", help="keep renting however deep the searches get")
+    parser.set_defaults(budget=0.0)
     options, missed = parser.parse_args(), 0
     if options.no_depth_limit:
         useful_machines.SIMS_USEFUL = sys.maxsize

@@ -121,7 +121,8 @@ def _smallest_gain_elo(rating: LadderRating, reference: LadderRating) -> float:
     variance = 0.0
     for match in (rating.vs_bundled, reference.vs_bundled):
         games = 2 * match.games  # a rating rests on two matches of this length
-        variance += 1 / (games * match.even_share * (1 - match.even_share))
+        if games:  # the Elo of the bundled net is exact
+            variance += 1 / (games * match.even_share * (1 - match.even_share))
     return max(GAIN_MIN_ELO, GAIN_STANDARD_ERRORS * ELO_PER_UNIT * sqrt(variance))
 
 

@@ -68,6 +68,8 @@ class SimulatedFleet:
         self.nodes: dict[str, FakeNode] = {}  # by machine, until it is destroyed
         self._client = SimProposer(sim, "RENTER")
         self._known: set[str] = set()  # machines that the running process has had in its ledger
+        self._view = ClusterView()
+        self._view_t = -inf
         self._boots_t: dict[str, float] = {}
         self._readings: dict[str, TrafficReading] = {}
         self._control_bytes = sim.load.node_bytes
@@ -82,10 +84,14 @@ class SimulatedFleet:
 
     def view(self) -> ClusterView:
         sim = self.sim
+        if sim.t < self._view_t + sim.plan.round_s:
+            return self._view
         observed = RenterObservations(
             sim.control.silent, sim.verification.withdrawn, traffic=self._readings, efficiency=self.estimator.efficiency
         )
-        return build_cluster_view(sim.state, sim.settings, observed)
+        self._view = build_cluster_view(sim.state, sim.settings, observed)
+        self._view_t = sim.t
+        return self._view
 
     async def create_join_token(self, for_s: float) -> tuple[str, str]:
         node = f"guest.{self.rng.randrange(1 << 28, 1 << 32):08x}"
@@ -214,7 +220,7 @@ class SimulatedFleet:
         self.renter = renter = Renter(settings, {account.name: account}, self, order, keep, now, ledger)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(settings.check_seconds, renter.scale_up))
-            tasks.create_task(self._repeat(POLL_S, renter.manage_machines))
+            tasks.create_task(self._repeat(2 * POLL_S if self.sim.plan.round_s else POLL_S, renter.manage_machines))
             tasks.create_task(self._repeat(POLL_S, renter.drain))
             tasks.create_task(self._repeat(POLL_S, lambda: renter.check_machines(self._run_check)))
             tasks.create_task(self._repeat(COPIED_S, self._copy))

@@ -61,9 +61,10 @@ class GpuSharing:
         self._node.catch_up()
         self._matches[attempt] = self._node.machines.match_share(work)
         gpu_s = self._node.machines.match_s(games, work)
+        slice_s = SLICE_S * self._node.sim.plan.coarseness
         while gpu_s > 0:
             share = self._matches[attempt]
             if self._is_full:
                 share = min(share, MATCH_SHARE / len(self._matches))
-            yield min(SLICE_S, gpu_s / share)
-            gpu_s -= SLICE_S * share
+            yield min(slice_s, gpu_s / share)
+            gpu_s -= slice_s * share

@@ -47,7 +47,7 @@ class Figure:
 def list_figures(night: "NightResult") -> list[Figure]:
     """All figures of a night that is over."""
     duties = Figure(STALLED, len(night.duties.reported), most=0)
-    return [*_renting(night), *_learning(night), *_resources(night), *_audits(night), duties]
+    return [*_renting(night), *_learning(night), *list_cost_figures(night), *_audits(night), duties]
 
 
 def describe(night: "NightResult") -> Iterator[str]:
@@ -70,19 +70,25 @@ def describe(night: "NightResult") -> Iterator[str]:
     sizes = Counter(net.arch for learner in sim.state.learners.values() for net in learner.nets.values())
     yield f"  longest waits of duties, s: {dict(night.duties.waiting_s_max)}; reported: {night.duties.reported}"
     yield f"  nets by size: {dict(sizes)}"
-    yield f"  rented and useful machines by hour: {[(poll[1], poll[3]) for poll in night.polls[29::60]]}"
+    yield f"  rented and useful machines by half hour: {[(poll[1], poll[3]) for poll in night.polls[14::30]]}"
 
 
 def _renting(night: "NightResult") -> Iterator[Figure]:
-    fleet, planned = night.fleet, night.scenario.machines
+    planned = night.scenario.machines
     rented_s = next((t for t, rented, _, _ in night.polls if rented >= 0.9 * planned), inf)
     yield Figure(RENTED, rented_s / 60, most=20 if planned <= RAMP_MAX else inf)
     yield Figure("most machines at a time", max(poll[1] for poll in night.polls))
     useful = [poll[3] for poll in night.polls if poll[2]]
     yield Figure("machines reported as useful, median", median(useful))
+
+
+def list_cost_figures(night: "NightResult") -> Iterator[Figure]:
+    """The bill, the traffic and the owner's load."""
+    fleet = night.fleet
     yield Figure("bill with traffic, dollars", fleet.bill(), most=fleet.settings.budget_dollars)
     traffic = sum(machine.traffic_dollars for machine in fleet.market.every.values())
     yield Figure("traffic, % of the bill", 100 * traffic / fleet.bill(), most=10)
+    yield from _resources(night)
 
 
 def _learning(night: "NightResult") -> Iterator[Figure]:

@@ -11,6 +11,7 @@ Its parts run the shipped rules for games (shards.py), nets (nets.py), audits (v
 night.py, scale.py, large_cluster.py and rental_runs.py are scenarios for it.
 """
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -53,6 +54,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from managers.state.state_machine import StateMachine
 from p2p.exchange.replication.placement import LiveNodes
 from ringrift_core.config.schema import Settings
+from ringrift_core.players.ladder import EXPERT_ELOS
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.cluster.invariants import InvariantChecker
 from tests.sim.cluster.leader_load import LeaderLoad
@@ -66,6 +68,8 @@ BEGAN_AT = 1.7e9  # unix seconds at virtual time 0
 LOOK_S = 30.0  # between two looks of a decider that nobody wakes
 WAKE_S = 6.0  # within which a decider looks after something has changed
 REST_S = 120.0  # between two looks of the rollback at a configuration without new games: they cost milliseconds
+FOLLOW_UP_S = 3.0  # time for the commands of one decider to take effect
+HISTORY_JOBS = 5  # finished jobs of each game and kind that a simulation in rounds keeps
 MEDDLED_MAX = 5  # reigns, after which people leave a configuration alone
 UNWOKEN_S = {"AUTO_PROMOTION": PASS_S, "ROLLBACK": ROLLBACK_S}  # real intervals of deciders that changes do not wake
 NEW_NET = {TransitionKind.CURRENT_CHANGED, TransitionKind.CHAMPION_PROMOTED, TransitionKind.CHAMPION_ROLLED_BACK}
@@ -110,6 +114,7 @@ class SimPlan:
     round_trip_s: float = 0.0
     lan_mbit: float = 10_000  # of `training.trusted_network`, in which all own nodes are
     coarseness: int = 1  # factor on the intervals of shards, audit polls and the efficiency meter, for speed
+    round_s: float = 0.0  # if set, the deciders run together at this interval and on a shorter job history, for speed
     is_checked: bool = True  # False: no checks after commands and no history, for speed
 
 
@@ -140,6 +145,11 @@ class ClusterSim(Timeline):
         self.control = SimLeader(self)
         for node in self.nodes.values():
             node.begin()
+        if plan.settings.selfplay.bootstrap == "expert":
+            for game in plan.settings.games:
+                self.force(game, EXPERT_ELOS[game])
+        if plan.round_s:
+            self.every(plan.round_s, self._shorten_job_history)
         if plan.faults.until_s:
             self.after(float(self.rng.exponential(plan.faults.every_s)), self._fault)
 
@@ -170,7 +180,7 @@ class ClusterSim(Timeline):
 
     def _notify(self, result: CommandResult) -> None:
         """Wake the deciders, and the nodes that a command concerns."""
-        if result.accepted and self.plan.wakes:
+        if result.accepted and self.plan.wakes and not self.plan.round_s:
             self.control.wake(result)
         for change in result.transitions:
             if change.job is not None and change.node in self.nodes:
@@ -180,6 +190,16 @@ class ClusterSim(Timeline):
             elif change.what in {TransitionKind.HALTED, TransitionKind.RESUMED}:
                 for node in self.nodes.values():
                     node.wake()
+
+    def _shorten_job_history(self) -> None:
+        counts = Counter()
+        kept = []
+        for job in reversed(self.state.jobs.finished.values()):
+            counts[job.game, job.kind] += 1
+            if counts[job.game, job.kind] <= HISTORY_JOBS:
+                kept.append(job)
+        jobs = self.state.jobs.model_copy(update={"finished": {job.id: job for job in reversed(kept)}})
+        self.state = self.state.model_copy(update={"jobs": jobs})
 
     def update_living(self, silent: Mapping[str, str]) -> None:
         """Recompute who keeps copies, and replace those of nodes that have gone."""
@@ -339,7 +359,7 @@ class SimLeader:
             client.ended = True
         scheduler = SelfplayScheduler(settings)
         populator = QueuePopulator(settings, scheduler)
-        self._silence = ContactTracker(standstill_s=2 * LOOK_S)
+        self._silence = ContactTracker(standstill_s=2 * max(LOOK_S, sim.plan.round_s))
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
         self._reliance = UnreliableMemberTracker(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
@@ -388,7 +408,11 @@ class SimLeader:
     def _look(self, name: str, life: int, due: float) -> None:
         if life != self._life or self._due[name] != due:
             return  # another life, or another look comes sooner
-        self._look_by(name, life, self._sim.plan.polled_s.get(name, LOOK_S))
+        plan = self._sim.plan
+        delay_s = plan.polled_s.get(name, LOOK_S)
+        if plan.round_s:
+            delay_s = plan.round_s - self._sim.t % plan.round_s
+        self._look_by(name, life, delay_s)
         if self._clients[name].busy:
             return
         if name in {"QUEUE_POPULATOR", "DISPATCHER"}:
@@ -400,6 +424,12 @@ class SimLeader:
         self._sim.waits[name] = decision.waits
         for body in decision.commands:
             self._clients[name].propose(body)
+
+        # Within a round, cancelled jobs are replaced and queued ones are assigned.
+        if plan.round_s and any(body.kind != "assign" for body in decision.commands):
+            self._look_by("DISPATCHER", life, 2 * FOLLOW_UP_S)
+            if name == "QUEUE_POPULATOR" and any(body.kind == "cancel" for body in decision.commands):
+                self._look_by(name, life, FOLLOW_UP_S)
 
     def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         return self._dispatcher.decide(state, now, self.silent, self._machines)

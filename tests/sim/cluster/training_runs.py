@@ -83,7 +83,7 @@ def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: SoloTrainingTime)
         diloco_speed = _diloco_speed(node, job.task, pace, len(helpers["diloco"]))
         ddp_speed = _ddp_speed([node, *ddp_group], job.task, pace)
         speed = node.sharing.training_speed(attempt) * diloco_speed * ddp_speed
-        done_s = min(left_s, ROUND_S * speed)
+        done_s = min(left_s, ROUND_S * sim.plan.coarseness * speed)
         yield done_s / speed
         left_s -= done_s
         diloco_team |= dict.fromkeys(helpers["diloco"])

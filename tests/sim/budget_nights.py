@@ -1,0 +1,133 @@
+"""Simulated nights of `rent --budget` with all twelve games: does the money follow the gains?
+
+python -m tests.sim.budget_nights [--results FILE] [--curves flat endless] [--budgets 50] [--seeds 1] [--details]
+
+Runs every case with one seed before the next seed, and exits with 1 if a target is missed. Nights that FILE already
+holds are not run again.
+"""
+
+import argparse
+import gc
+import json
+import logging
+import sys
+from collections.abc import Iterator
+from dataclasses import astuple, replace
+from itertools import product
+from pathlib import Path
+from time import process_time
+
+from managers.deciders.learning.measured_gains import GAIN_MIN_ELO
+from ringrift_core.players.ladder import EXPERT_ELOS
+from tests.clouds.market import HOUR
+from tests.sim.cluster.learning_curves import CURVES, Experience
+from tests.sim.cluster.night_figures import Figure, describe, list_cost_figures
+from tests.sim.cluster.simulator import BEGAN_AT
+from tests.sim.night import NightResult, Scenario, simulate
+
+DEFAULT_CURVES = ("flat", "plateau", "after-growth", "endless")
+NIGHT_H = 10.0
+HOURS_MAX = 24.0  # a rental that should end by itself gets this long, so that the morning hides no waste
+WASTED = "spent after the last real gain, dollars"
+PAUSED_EARLY = "games paused or ended while still gaining"
+
+
+def run_night(curve: str, budget: float, seed: int = 1, games: int = 12) -> NightResult:
+    hours = NIGHT_H if curve == "endless" else HOURS_MAX
+    return simulate(Scenario(machines=0, hours=hours, seed=seed, games=games, curve=curve, budget=budget))
+
+
+def list_gain_figures(night: NightResult) -> Iterator[Figure]:
+    sim = night.fleet.sim
+    budget = night.scenario.budget
+    bill = night.fleet.bill()
+    yield Figure("hours", sim.t / HOUR)
+    yield Figure("most machines at a time", max(poll[1] for poll in night.polls))
+
+    if night.scenario.curve == "endless":
+        trained_games = {net.game for net in sim.world.experience.values()}
+        yield Figure("games that trained", len(trained_games), least=night.scenario.games)
+        yield Figure("budget spent within ten hours, %", 100 * _bill_at(night, NIGHT_H * HOUR) / budget, least=80)
+    else:
+        gained_t = max(_find_last_real_gain_t(night, game) for game in sim.settings.games)
+        yield Figure(WASTED, bill - _bill_at(night, gained_t), most=max(bill / 4, 0.05 * budget, 10))
+
+    early_count = sum(_is_still_gaining(night, game, net) for game, net in night.paused_nets.items())
+    yield Figure(PAUSED_EARLY, early_count, most=0.05 * night.scenario.games)
+
+
+def _bill_at(night: NightResult, t: float) -> float:
+    return max((dollars for polled_t, dollars in night.bills if polled_t <= t), default=0.0)
+
+
+def _find_last_real_gain_t(night: NightResult, game: str) -> float:
+    """Return when a champion was last promoted whose true Elo is GAIN_MIN_ELO above that of the previous gain."""
+    sim = night.fleet.sim
+    best_elo = EXPERT_ELOS[game]
+    gained_t = 0.0
+    for reign in sim.state.learner(game).reigns:
+        if sim.world.elo[reign.sha256] >= best_elo + GAIN_MIN_ELO:
+            best_elo = sim.world.elo[reign.sha256]
+            gained_t = reign.at - BEGAN_AT
+    return gained_t
+
+
+def _is_still_gaining(night: NightResult, game: str, net: str) -> bool:
+    """Whether as much training again, at a larger size, would add GAIN_MIN_ELO to a net."""
+    world = night.fleet.sim.world
+    present = world.experience.get(net, Experience(game))
+    more = max(1.0, present.millions)
+    later = replace(present, millions=present.millions + more, grown_millions=present.grown_millions + more)
+    return world.curve.gain(later) - world.curve.gain(present) >= GAIN_MIN_ELO
+
+
+def _describe_games(night: NightResult) -> Iterator[str]:
+    sim = night.fleet.sim
+    ledger = night.fleet.renter.ledger
+    yield f"  end: {ledger.end}; {len(night.fleet.market.every)} machines were ordered"
+    for game, learner in sim.state.learners.items():
+        net = learner.nets[learner.player]
+        tests = sum(other.gauntlet is not None for other in learner.nets.values())
+        yield (
+            f"  {game}: {len(learner.nets)} nets, {tests} tests, {len(learner.reigns)} champions, {net.arch}, "
+            f"{net.samples_total / 1e6:.0f} M samples{', paused' if game in ledger.paused_games else ''}"
+        )
+
+
+def main() -> int:
+    """Run the nights that have no result yet, and print the figures of all."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--results", type=Path)
+    parser.add_argument("--curves", nargs="+", choices=CURVES, default=DEFAULT_CURVES)
+    parser.add_argument("--budgets", nargs="+", type=int, default=(50, 500))
+    parser.add_argument("--seeds", nargs="+", type=int, default=(1, 2, 3))
+    parser.add_argument("--details", action="store_true")
+    options = parser.parse_args()
+    logging.disable()
+    gc.disable()  # a collection would visit all simulated machines, and count as the owner's time
+
+    results = json.loads(options.results.read_text()) if options.results and options.results.exists() else {}
+    missed = 0
+    for seed, budget, curve in product(options.seeds, options.budgets, options.curves):
+        name = f"{curve}, {budget} dollars, seed {seed}"
+        print(name)
+        if name not in results:
+            gc.collect()
+            began = process_time()
+            night = run_night(curve, budget, seed)
+            cost = Figure("CPU seconds of the simulation", process_time() - began)
+            results[name] = [astuple(figure) for figure in (*list_gain_figures(night), *list_cost_figures(night), cost)]
+            if options.results:
+                options.results.write_text(json.dumps(results))
+            if options.details:
+                print(*describe(night), *_describe_games(night), sep="\n")
+
+        figures = [Figure(*values) for values in results[name]]
+        print(*figures, sep="\n", flush=True)
+        missed += sum(not figure.is_met for figure in figures)
+    print(f"targets missed: {missed}")
+    return int(missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
