@@ -20,6 +20,7 @@ from time import process_time
 import yaml
 
 from managers.rental import useful_machines
+from managers.rental.plan_edits import plan_for_budget
 from managers.rental.traffic_costs import GB, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
@@ -94,12 +95,7 @@ ALL += [Scenario(100, size="huge")]
 def _build_settings(scenario: Scenario) -> Settings:
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
     if scenario.budget:
-        plan = dict(
-            machines=(MachineRequest(provider="vast"),),
-            max_nodes=min(300, scenario.budget),
-            max_dollars_per_hour=scenario.budget / 5,
-            budget_dollars=scenario.budget,
-        )
+        plan = plan_for_budget(scenario.budget, ["vast"])
         profile = yaml.safe_load(IMPROVE_PROFILE.read_text())
         return Settings.model_validate(profile | {"games": tuple(games), "rental": dict(plan)})
 

@@ -19,7 +19,8 @@ from tests.sim.cluster.hidden_strengths import HiddenStrengths
 from tests.sim.cluster.learning_curves import CURVES, CurveStrengths, LearningCurve
 
 POSITIONS_PER_SIM = 756 / 16 / 60  # the share of simulations that evaluate a position, measured on hex8_2p
-DECISIONS = {"hex8": (60, 60, 60), "square8": (60, 60, 60), "square19": (234, 234, 234), "hexagonal": (381, 381, 381)}
+DECISIONS = {"hex8": 60, "square8": 36, "square19": 234, "hexagonal": 381}  # measured with `expert` and two players
+LENGTH_BY_PLAYERS = {2: 1.0, 3: 1.25, 4: 1.5}  # measured for four players on the small boards
 SEARCH_COSTS = {1: 1.0, 2: 69 / 8}  # CPU time per position by search version, relative to `cost_model.SEARCH_S`
 MATCH_SEARCH = 2
 FULL_BATCH = 1024
@@ -149,7 +150,7 @@ class GpuMachines(CpuMachines):
 def decisions_per_game(game: str) -> int:
     """The mean length of a game."""
     board, _, players = game.removesuffix("p").partition("_")
-    return DECISIONS[board][int(players) - 2]
+    return round(DECISIONS[board] * LENGTH_BY_PLAYERS[int(players)])
 
 
 @cache

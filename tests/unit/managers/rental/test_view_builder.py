@@ -12,7 +12,9 @@ from tests.unit.managers.rental.ledger_harness import PLAN, LedgerHarness
 
 def view(fleet: MeteredFleet):
     observed = RenterObservations(reports=fleet.reports, efficiency=fleet.estimator.efficiency)
-    return build_cluster_view(fleet.cluster.state, Settings(), observed)
+    return build_cluster_view(
+        fleet.cluster.state, Settings.model_validate({"rental": {"follow_gains": False}}), observed
+    )
 
 
 def growth(fleet: MeteredFleet) -> tuple[int, str]:

@@ -1,0 +1,60 @@
+"""Which promotions are gains, and when a size has levelled off or a game has stalled."""
+
+import pytest
+
+from managers.deciders.learning.measured_gains import find_confirmed_gains, find_stall_time, has_levelled_off
+from tests.support.builders.learning_history import LearningHistory
+
+
+@pytest.mark.parametrize(
+    ("games", "elos", "gains"),
+    [
+        (200, [], 0),
+        (200, [50], 1),
+        (64, [50], 0),
+        (2000, [20], 0),  # significant, but too small
+        (200, [20, 35, 50], 1),
+        (200, [30, -20, 25, 0, 30], 0),  # champions that beat each other in circles
+        (200, [None], 0),
+    ],
+)
+def test_a_gain_must_show_against_frozen_opponents(games, elos, gains):
+    history = LearningHistory(games=games)
+    for elo in elos:
+        history.promote(elo)
+    assert len(find_confirmed_gains(history.learner)) == gains
+
+
+def test_without_ratings_the_gate_decides():
+    history = LearningHistory(start_elo=None)
+    assert not find_confirmed_gains(history.learner)
+    assert find_confirmed_gains(history.promote(None).learner)
+
+
+def test_a_size_levels_off_after_enough_tests_and_samples():
+    assert has_levelled_off(LearningHistory().fail(4).learner)
+    assert not has_levelled_off(LearningHistory().fail(3).learner)
+    assert not has_levelled_off(LearningHistory().fail(20, samples=1000).learner)
+    assert not has_levelled_off(LearningHistory().fail(7, share=0.53).learner)
+    assert not has_levelled_off(LearningHistory().fail(4).fail(1, size="micro").learner)
+    assert not has_levelled_off(LearningHistory().fail(4).promote(10).learner)
+
+
+def test_a_game_stalls_only_after_a_larger_net_has_failed_too():
+    history = LearningHistory().fail(8)
+    assert find_stall_time(history.learner, can_grow=False)
+    assert not find_stall_time(history.learner, can_grow=True)
+    assert not find_stall_time(history.fail(3, size="micro").learner, can_grow=False)
+    assert find_stall_time(history.fail(1, size="micro").learner, can_grow=True)
+
+
+def test_a_long_run_gets_more_patience():
+    assert not find_stall_time(LearningHistory().fail(20).promote(100).fail(8).learner, can_grow=False)
+
+
+@pytest.mark.parametrize(("step_elo", "has_stalled"), [(0, True), (10, False)])
+def test_promotions_without_rising_ratings_are_a_stall(step_elo, has_stalled):
+    history = LearningHistory()
+    for step in range(12):
+        history.promote(step * step_elo)
+    assert bool(find_stall_time(history.learner, can_grow=False)) == has_stalled

@@ -1,0 +1,121 @@
+"""The fleet follows gains: it grows with them, shrinks without them, and ends with a reason."""
+
+from dataclasses import replace
+
+import pytest
+
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.rental.auto_scaling import count_useful_machines
+from managers.rental.cluster_view import ClusterView, GameProgress
+from managers.rental.gain_tracking import follow_gains
+from managers.rental.ledger import RentalEndCause, RentalPhase
+from managers.rental.limits import SURPLUS_S, release_unneeded
+from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import SetRentalPauses
+from ringrift_core.config.schema import Settings
+from tests.support.builders.learning_history import LearningHistory
+from tests.support.builders.rented_fleet import MeteredFleet
+from tests.unit.managers.rental.ledger_harness import HOUR, LedgerHarness
+
+GAMES = ("hex8_2p", "square8_2p")
+
+
+class TrackedRental(LedgerHarness):
+    """Working machines with a budget of 50 dollars."""
+
+    def __init__(self, machines: int = 2) -> None:
+        super().__init__()
+        self.change_plan(max_nodes=100, max_dollars_per_hour=50, budget_dollars=50)
+        for number in range(machines):
+            self.join(f"m{number}")
+        self.view = ClusterView(work="selfplay", progress=dict.fromkeys(GAMES, GameProgress()))
+        self.poll()
+        self.later(1)
+
+    def change_plan(self, **values) -> None:
+        self.ledger = self.ledger.model_copy(update={"plan": self.ledger.plan.model_copy(update=values)})
+
+    def poll(self, after_s: float = 0, dollars: float = 0, **view_changes) -> None:
+        self.later(after_s)
+        self.view = replace(self.view, **view_changes)
+        ledger = self.ledger.model_copy(update={"past_dollars": self.ledger.past_dollars + dollars})
+        self.ledger = release_unneeded(follow_gains(ledger, self.view, self.now), self.view, self.now)
+
+    def report(self, game: str, **progress) -> None:
+        self.poll(progress=self.view.progress | {game: GameProgress(**progress)})
+
+    @property
+    def working_count(self) -> int:
+        return sum(rental.phase is RentalPhase.JOINED for rental in self.ledger.rentals.values())
+
+
+@pytest.mark.parametrize(("age_s", "useful"), [(0, 8), (HOUR, 2)])
+def test_only_a_gain_of_this_rental_lets_the_fleet_grow(age_s, useful):
+    rental = TrackedRental()
+    rental.report(GAMES[0], gained_at=rental.now - age_s)
+    assert count_useful_machines(rental.ledger, rental.view) == useful
+
+
+def test_without_gains_the_fleet_shrinks_and_then_renting_ends():
+    rental = TrackedRental(10)
+    rental.poll(600, dollars=1)
+    assert rental.working_count == 10
+    rental.poll(HOUR, dollars=9)
+    assert (rental.working_count, rental.ledger.end) == (2, None)
+    rental.poll(2 * HOUR)
+    assert rental.ledger.end.cause is RentalEndCause.NO_GAINS
+
+
+def test_the_setting_turns_the_rules_off():
+    rental = TrackedRental(10)
+    rental.report(GAMES[0], stalled_since=rental.now)
+    rental.poll(5 * HOUR, dollars=30, progress=None)
+    assert (rental.working_count, rental.ledger.end, rental.ledger.paused_games) == (10, None, ())
+
+
+@pytest.mark.parametrize(("event", "cause"), [("stalled_since", "no_gains"), ("failed_at", "learning_broken")])
+def test_renting_ends_when_all_games_are_paused_and_resumes_afresh(event, cause):
+    rental = TrackedRental()
+    rental.report(GAMES[0], stalled_since=rental.now)
+    assert (rental.ledger.paused_games, rental.ledger.end) == (GAMES[:1], None)
+    rental.report(GAMES[1], **{event: rental.now})
+    assert rental.ledger.end.cause == cause
+
+    rental.ledger = rental.ledger.with_renting_resumed()
+    rental.poll(1)
+    assert (rental.ledger.paused_games, rental.ledger.end) == ((), None)
+
+
+@pytest.mark.parametrize(("budget", "revision", "paused"), [(50, 0, GAMES[:1]), (60, 0, ()), (50, 1, ())])
+def test_a_new_budget_or_changed_settings_end_a_pause(budget, revision, paused):
+    rental = TrackedRental()
+    rental.report(GAMES[0], stalled_since=rental.now)
+    rental.change_plan(budget_dollars=budget)
+    rental.poll(1, settings_revision=revision)
+    assert rental.ledger.paused_games == paused
+
+
+def test_machines_above_the_useful_number_are_drained_if_the_bottleneck_lasts():
+    rental = TrackedRental(6)
+    rental.poll(useful_machines=4)
+    assert rental.working_count == 6
+    rental.poll(SURPLUS_S)
+    rental.poll(60, useful_machines=3)
+    assert rental.working_count == 4
+
+
+def test_a_pause_moves_only_rented_machines():
+    cluster = MeteredFleet().start_all().cluster
+    scheduler = SelfplayScheduler(Settings(games=GAMES))
+    assert GAMES[:1] in scheduler.assign_games_to_rentals(cluster.state, cluster.now, ()).values()
+    cluster.do(SetRentalPauses(games=GAMES[:1]))
+    assert set(scheduler.assign_games_to_rentals(cluster.state, cluster.now, ()).values()) == {GAMES[1:]}
+    assert scheduler.pick_weighted_config(cluster.state, cluster.now, resting=GAMES[1:]) == GAMES[0]
+
+
+@pytest.mark.parametrize(("start_elo", "elo", "bought"), [(0, 80, 80), (-900, -100, 0), (-900, 30, 30), (200, 250, 50)])
+def test_elo_that_the_owner_had_for_free_is_not_counted(start_elo, elo, bought):
+    learner = LearningHistory(start_elo).promote(elo).learner
+    state = ClusterState(learners={learner.game: learner})
+    assert build_cluster_view(state, Settings(), RenterObservations()).trained_elo == bought
