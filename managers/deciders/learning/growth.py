@@ -32,7 +32,7 @@ SAMPLES_TO_REACH = {
 # Without a GPU, a net that has levelled off still needs this share of those samples. CPUs train so little between two
 # tests that a few failed tests do not show a size's limit, and a larger net would learn even more slowly.
 CPU_SAMPLES_SHARE = 0.5
-SERVE_MULTIPLICATIONS_PER_S = 2e10  # one core that searches one game in fp32 (benchmarks/serve_net_sizes.py)
+SERVE_MULTIPLICATIONS_PER_S = 1e10  # one busy core that searches one game in fp32 (benchmarks/serve_net_sizes.py)
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 RETRY_S = 3600.0  # pause after a failed attempt to grow, since the larger net may not fit in memory
 

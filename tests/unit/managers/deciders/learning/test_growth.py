@@ -93,7 +93,13 @@ def test_a_net_that_has_levelled_off_grows_early_but_on_cpus_only_after_half_of_
 @pytest.mark.usefixtures("levelled_off")
 @pytest.mark.parametrize(
     ("game", "size", "gpus"),
-    [("hexagonal_2p", "small", 1), (GAME, "huge", 1), (GAME, "micro", 0), ("square19_4p", "nano", 0)],
+    [
+        ("hexagonal_2p", "small", 1),
+        (GAME, "large", 1),
+        (GAME, "huge", 1),
+        (GAME, "micro", 0),
+        ("square19_4p", "nano", 0),
+    ],
 )
 def test_a_net_stays_within_what_can_be_served_and_trained(game, size, gpus):
     cluster = GrowingCluster(size, PLENTY, gpus=gpus, game=game)
