@@ -6,6 +6,8 @@ from pydantic import Field
 
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
+PROOF_MACHINES = 2  # the most machines at a time until they have proven that renting works
+
 
 class MachineRequest(SettingsSection):
     """Machines that may be rented; an entry of `rental.machines`."""

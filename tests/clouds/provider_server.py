@@ -52,6 +52,8 @@ class ProviderServer:
             self.calls.append(f"{request.method} {request.path}")
             if self.odd_responses:
                 return self.odd_responses.popleft()()
+            if "User-Agent" not in request.headers:  # as users report of Runpod
+                return web.Response(status=403)
             machine, key = request.match_info.get("machine", ""), request.headers.get("Authorization", "")
             if key != f"Bearer {KEY}" and not (machine and key == f"Bearer {own_key(machine)}"):
                 return self.refusal(CallFault.CLOSED, "")

@@ -6,9 +6,10 @@ from functools import partial
 
 import pytest
 
+from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.ledger import RentalEndCause, RentalPhase
 from p2p.node.display import NullDisplay
-from p2p.node.foreground_rental import accompany_rental
+from p2p.node.foreground_rental import accompany_rental, accompany_trial
 from tests.support.virtual.rental import API_KEY, open_market
 
 SETTINGS = ("rental.proof_seconds=4", "rental.lag_seconds=4", "rental.check_seconds=2")
@@ -112,3 +113,19 @@ def test_a_response_says_whether_its_request_has_cancelled_end_all(cluster, owne
     bodies = ({"end_all": True}, {"end_all": True}, {"max_nodes": 3}, {"max_nodes": 4})
     lifted = [cluster.request("a", "POST", "/admin/budget", body)["end_all_lifted"] for body in bodies]
     assert lifted == [False, False, True, False]
+
+
+def test_a_trial_is_refused_while_machines_are_rented(cluster, owner):
+    response = cluster.request("a", "POST", "/admin/budget", {"allow_dollars": 3, "request_id": "1", "trial": True})
+    assert "a trial cannot begin" in str(response)
+    assert (owner.ledger.is_trial, owner.ledger.plan.budget_dollars) == (False, 50)
+
+
+def test_a_trial_without_machines_fails_with_the_refusal_and_stops_its_node(cluster):
+    owner = Owner(cluster)
+    owner.market.closed = True
+    companion = partial(accompany_trial, request=BudgetChangeRequest(allow_dollars=3, request_id="1", trial=True))
+    settings = (*SETTINGS, "rental.start_minutes=0.1")
+    cluster.start("a", (), *settings, environment=API_KEY, companion=companion, display=owner)
+    assert cluster.wait_for_exit("a") is None
+    assert "renting has ended: no machine could be rented: closed" in owner.output

@@ -40,12 +40,12 @@ from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, Self
 from managers.deciders.scheduling.teams import is_open_ended, process_count
 from managers.deciders.scheduling.training_limits import RUN_S, rank_helper_nodes
 from managers.deciders.scheduling.trial_scheduler import member_trial_slots
-from managers.rental.proof.records import JOB_STEPS, PROOF_MACHINES
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, RequeueJob
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
+from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
@@ -407,7 +407,7 @@ class JobPlacer:
 
     def _unproven_rentals(self, job: Job) -> set[str]:
         """Return the first rented machines if their proof still needs this kind of job. They are preferred for it."""
-        if job.kind not in JOB_STEPS:
+        if job.kind not in {"training", "gauntlet"}:
             return set()
         rented = {node for node, member in self._state.members.items() if member.is_rented}
         if not 0 < len(rented) <= PROOF_MACHINES:

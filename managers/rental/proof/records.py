@@ -1,13 +1,11 @@
-"""What the ledger stores about the proof at one provider."""
+"""What the ledger stores about the proof at one provider, and the messages between renter and machine."""
 
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
 from managers.state.records.base import Name, StateRecord, Text, Time
-
-PROOF_MACHINES = 2  # the most machines at a time until the proof has passed
 
 
 class ProofStep(StrEnum):
@@ -37,6 +35,18 @@ class StepResult(StateRecord):
     step: ProofStep
     outcome: StepOutcome
     detail: Text
+
+
+class MachineCheckRequest(StateRecord):
+    """A step of the proof that a rented machine carries out."""
+
+    step: Literal["gpu", "shutdown"]
+
+
+class MachineCheckResponse(StateRecord):
+    """The result of the step, or null while it is running."""
+
+    result: StepResult | None = None
 
 
 class Proof(StateRecord):

@@ -11,7 +11,6 @@ from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.limits import MINUTE_S
 from managers.rental.proof.machine_checks import advance_shutdown
 from managers.rental.proof.records import (
-    PROOF_MACHINES,
     Proof,
     ProofStep,
     StepOutcome,
@@ -23,7 +22,7 @@ from managers.rental.proof.records import (
 from managers.rental.proof.verdict import forget_expired_proofs, is_proof_required
 from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
-from ringrift_core.config.rental_section import RentalSettings
+from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 # A step fails once this many machines have failed it. Hosts that never start are common, so joining gets two rounds.
 MACHINE_FAILURES_MAX = {ProofStep.JOIN: 2 * PROOF_MACHINES, ProofStep.GPU: 3, ProofStep.SHUTDOWN: 2}

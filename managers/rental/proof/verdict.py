@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.limits import MINUTE_S, release_machines
-from managers.rental.proof.records import JOB_STEPS, PROOF_MACHINES, Proof, ProofStep, StepResult
-from ringrift_core.config.rental_section import RentalSettings
+from managers.rental.proof.records import JOB_STEPS, Proof, ProofStep, StepResult
+from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 EXPIRY_S = 3600.0  # a passed proof is repeated after this long without any machine, since the setup may have changed
 STEP_GOALS = {

@@ -5,6 +5,7 @@ from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
 from managers.jobs.log_tails import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.rental.ledger import Ledger
+from managers.rental.proof.records import MachineCheckRequest, MachineCheckResponse
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.traffic_costs import TrafficCounters
 from managers.state.commands import CommandEnvelope
@@ -26,7 +27,6 @@ from p2p.membership.voters.divergence import StateDigests
 from p2p.membership.voters.records import VotersResponse
 from p2p.membership.voters.status_reports import VoterReport
 from p2p.notify.schemas import LOGS_BYTES_MAX, SentNotificationLogs
-from p2p.rental.proof.check_calls import MachineCheckRequest, MachineCheckResponse
 from p2p.training.ddp_invitation import DdpInvitation
 from p2p.training.protocol import HelperAssignment, HelperRecruitRequest, RunHelpersRequest, WeightsRef
 

@@ -10,7 +10,6 @@ import typer
 from managers.machine.node_folder import NodeFolder
 from managers.rental.cost_report import TRIAL_WHILE_RENTING, BudgetChangeRequest, CostReport, build_stored_cost_report
 from managers.rental.ledger_storage import read_ledger
-from managers.rental.proof.records import PROOF_MACHINES
 from managers.runtime.redaction import list_secret_settings
 from p2p.cli.node_commands import rent
 from p2p.cli.node_commands.rent_preview import SettingsLoader, preview_running_node, preview_stopped_node, print_preview
@@ -19,6 +18,7 @@ from p2p.rental.proof.trial_report import ProofProgress, format_trial_report, ha
 from p2p.rental.providers.api_keys import read_api_keys
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.config.loading import LoadedSettings
+from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import make_folder, write_atomic

@@ -9,17 +9,23 @@ import logging
 import sys
 from collections.abc import Mapping
 from http import HTTPStatus
-from typing import Literal
 
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.rental.proof.records import ProofStep, StepResult, failed, passed, skipped
+from managers.rental.proof.records import (
+    MachineCheckRequest,
+    MachineCheckResponse,
+    ProofStep,
+    StepResult,
+    failed,
+    passed,
+    skipped,
+)
 from managers.runtime.child_processes import run_child_async
 from managers.runtime.every import every
 from managers.runtime.redaction import redact_text
 from managers.runtime.service import Beat, Service
-from managers.state.records.base import StateRecord
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.rental.launch_spec import LOST_MINUTES
 from p2p.rental.own_machine import self_destruct
@@ -30,23 +36,11 @@ from p2p.transport.server.json_io import json_response
 PATH = "/cluster/rental-check"
 CALL_S = 10.0
 BYTES_MAX = 16 << 10
-GPU_COMMAND = (sys.executable, "-P", "-m", "p2p.rental.proof.gpu_comparison")
+GPU_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.rental_check")
 GPU_CHECK_S = 600.0  # a new machine compiles the rules first
 IDLE_S = 300.0  # interval of the service's progress reports while nothing is requested
 
 logger = logging.getLogger(__name__)
-
-
-class MachineCheckRequest(StateRecord):
-    """A step of the proof that a rented machine carries out."""
-
-    step: Literal["gpu", "shutdown"]
-
-
-class MachineCheckResponse(StateRecord):
-    """The result of the step, or null while it is running."""
-
-    result: StepResult | None = None
 
 
 async def request_machine_check(calls: SignedRequestSender, node: str, step: ProofStep) -> StepResult | None:

@@ -9,7 +9,10 @@ from contextlib import nullcontext
 import pytest
 
 from managers.machine.node_folder import NodeFolder
+from managers.rental.cost_report import apply_budget_request
+from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
+from managers.rental.proof.records import Proof, ProofStep, passed
 from managers.rental.provider import ProviderError
 from p2p.cli.node import main
 from p2p.node.running import run_embedded_node
@@ -140,3 +143,19 @@ def test_without_a_node_the_ledger_is_shown(tmp_path):
     assert result.stdout.startswith("no node is running; this is its ledger from ")
     assert "0.50 dollars per hour" in result.stderr
     assert "--end-all" in result.stderr
+
+
+@pytest.mark.parametrize(("cause", "code"), [(RentalEndCause.TRIAL_FINISHED, 0), (RentalEndCause.PROOF_FAILED, 1)])
+def test_a_trial_writes_a_report_without_secrets(rent, monkeypatch, cause, code):
+    def run_node(_loaded, *, trial, **_):
+        ledger = apply_budget_request(LedgerHarness().ledger, trial, time.time())
+        assert (ledger.is_trial, ledger.unspent_dollars) == (True, 3)
+        result = passed(ProofStep.JOIN, f"with {KEY} and rr1.{'x' * 40}")
+        ledger = ledger.with_proof("vast", Proof(results=(result,))).with_end(cause, "the reason", time.time())
+        write_ledger(NodeFolder(rent.data_dir).rental, ledger)
+
+    monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", run_node)
+    assert rent("--trial").returncode == code
+    report = (rent.data_dir / "rental-trial.txt").read_text()
+    assert "result: the reason" in report
+    assert "join passed: with *** and rr1.***\n  gpu did not finish" in report

@@ -322,3 +322,12 @@ def test_a_part_that_has_no_place_does_not_stand_in_the_way_of_another_gauntlets
     cluster.part()
     wanted = cluster.enqueue(training())
     assert decide(cluster) == [f"+{wanted} a"]
+
+
+@pytest.mark.parametrize(("rented", "expected"), [(2, "guest.a0000000"), (3, "a")])
+def test_the_first_rented_machines_get_the_training_run_that_their_proof_needs(rented, expected):
+    cluster = StateBuilder("a")
+    for node in ("a", *(f"guest.a{number:07x}" for number in range(rented))):
+        cluster.join(node)
+    job = cluster.enqueue(training())
+    assert decide(cluster) == [f"+{job} {expected}"]

@@ -1,6 +1,7 @@
-"""`python -m p2p.rental.proof.gpu_comparison`: runs the doctor's comparison of GPU and CPU on every GPU.
+"""`python -m p2p.doctor.gpu.rental_check`: runs the doctor's comparison of GPU and CPU on every GPU.
 
-It prints one StepResult. Unlike `doctor --gpu` it measures no speed, so it can run beside a node's jobs.
+A rented machine runs it for the proof that renting works, and reads the StepResult that it prints.
+Unlike `doctor --gpu` it measures no speed, so it can run beside a node's jobs.
 """
 
 import torch
