@@ -172,6 +172,7 @@ DELIBERATE = {
         "Lists of players give an Elo of the old scale as `old_scale_elo`, and null as `elo`.",
         "A start, and `rent FILE`, unset nothing. A start keeps the settings and the rental plan of an admin.",
         "Without a number, an undo reverts the latest change that is not undone, and never an undo.",
+        "A rental plan gets two machines until they have passed a proof, and ends if they fail it.",
         "Ctrl-C in `rent` ends the rental. Without a node, `rent` shows a stored ledger instead of exiting with 3.",
         "Offers are ranked by work per dollar, and hosts with few cores come last.",
         "The undocumented steps of `rent`, `read_current_costs` and `print_cost_forecast`, are gone.",

@@ -22,7 +22,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.ledger_storage import read_ledger
 from p2p.rental.own_machine import URL
-from tests.clouds.market import Host, RentedMachine, StartBehavior
+from tests.clouds.market import Host, RentedMachine
 from tests.clouds.provider_server import KEY, own_key
 from tests.soak.harness.rented_hosts import LoopbackHosts
 from tests.soak.harness.rented_machines import FIXED, Owner, RentedMachines
@@ -52,6 +52,11 @@ class SelfEndingHosts(LoopbackHosts):
 
 class ComputingMachines(RentedMachines):
     settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
+    starts_nodes = True  # otherwise machines run at their full price, as after a failed installation
+
+    def _begin(self, machine: RentedMachine) -> None:
+        if self.starts_nodes:
+            super()._begin(machine)
 
 
 class Run:
@@ -115,8 +120,7 @@ class Run:
 
 
 async def never_join(run: Run) -> None:
-    for host in run.cloud.market.hosts.values():
-        host.start = StartBehavior.HANGS
+    run.cloud.starts_nodes = False
     run.settings["rental"]["start_minutes"] = 0.2
     run.start()
     await run.expect_cheap_end(RentalEndCause.PROOF_FAILED, "did not join the cluster")
