@@ -114,12 +114,13 @@ def describe_missing_champions(snapshot: LocalClusterSnapshot) -> Iterator[str]:
     if leader_status is None:
         yield "no node has responded yet"
         return
+    bundled_games = {row.game for row in leader_status.games if row.champion and row.champion.kind == "bundled"}
     for game in snapshot.games:
         champion = leader_status.champions.get(game)
         if champion is None:
             yield f"{game} has no champion yet"
             continue
-        if champion.kind == "bundled":
+        if game in bundled_games:
             yield f"no net of {game} has beaten the bundled net yet"
             continue
         lagging_nodes = [node.plan.name for node in snapshot.nodes if installed_champion(node, game) != champion.sha256]

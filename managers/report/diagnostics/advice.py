@@ -100,7 +100,8 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
 
 def is_starting_from_scratch(status: NodeStatus) -> bool:
     """Whether a game has no net yet, although it could start from the bundled one."""
-    has_game_without_net = any(game.selfplay_with in NET_FREE_EVALUATORS and not game.paused for game in status.games)
+    players = (game.selfplay_with for game in status.games if game.champion is None and not game.paused)
+    has_game_without_net = any(player in NET_FREE_EVALUATORS for player in players)
     return has_game_without_net and status.schema_version >= BundledNet.SINCE
 
 

@@ -7,16 +7,18 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.report.status_records import NetInstallStatus
 from managers.runtime.service import Service
 from p2p.cli.node_commands.up import format_final_summary
 from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
+from p2p.local_cluster.status_snapshot import describe_missing_champions
 from p2p.node import running
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.builders.champion_ratings import RESULT, build_status, rate_champion
-from tests.support.builders.cluster_state import GAME, A, single_node
+from tests.support.builders.cluster_state import GAME, A, add_net_command, single_node
 from tests.support.system.virtual_time import run_virtual
 
 
@@ -50,6 +52,14 @@ def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated):
         assert (RESULT.summary if is_rated else "is waiting to be rated") in format_final_summary(result, 1, {})[-1]
 
     run_virtual(body())
+
+
+def test_the_bundled_net_is_not_the_champion_that_up_waits_for():
+    cluster = single_node()
+    cluster.do(add_net_command(A))
+    cluster.do(build_bundled_promotion(cluster.learner(), A))
+    snapshot = SimpleNamespace(leader_status=build_status(cluster), games=(GAME,), nodes=())
+    assert list(describe_missing_champions(snapshot)) == [f"no net of {GAME} has beaten the bundled net yet"]
 
 
 def test_the_loop_ends_with_the_rating(monkeypatch):
