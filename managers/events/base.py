@@ -23,7 +23,9 @@ Count = Annotated[int, Field(ge=0)]
 Positive = Annotated[int, Field(ge=1)]
 Share = Annotated[float, Field(ge=0, le=1)]
 Seconds = Annotated[float, Field(ge=0)]
-Reason = Annotated[str, Field(min_length=1, max_length=2000)]
+Rate = Annotated[float, Field(ge=0)]
+Text = Annotated[str, Field(min_length=1, max_length=2000)]
+Reason = Text
 Numbers = Annotated[
     Mapping[Label, float],
     Field(max_length=ENTRIES_MAX),

@@ -19,9 +19,11 @@ from managers.events.base import (
     GameConfigEvent,
     Numbers,
     Positive,
+    Rate,
     Reason,
     Seconds,
     Share,
+    Text,
     encode_custom_payload,
     invalid_event_error,
     parse_event_type,
@@ -105,7 +107,7 @@ class SelfplayComplete(GameConfigEvent):
     model_id: Label | None = None
     shard_sha256: Digest | None = None
     duration_seconds: Seconds | None = None
-    games_per_second: Seconds | None = None
+    games_per_second: Rate | None = None
 
 
 class TrainingThresholdReached(GameConfigEvent):
@@ -257,7 +259,7 @@ class RegressionDetected(GameConfigEvent):
     baseline_elo: float | None = None
     current_elo: float | None = None
     consecutive_regressions: Count | None = None
-    recommendation: Reason | None = None
+    recommendation: Text | None = None
 
 
 class EloUpdated(GameConfigEvent):
@@ -279,7 +281,7 @@ class ChampionRated(GameConfigEvent):
     games_played: Positive
     win_rate: Share
     elo: float
-    summary: Reason
+    summary: Text
     version: Positive | None = None
     win_rate_low: Share | None = None
     win_rate_high: Share | None = None
@@ -304,7 +306,7 @@ class SettingsChanged(Event):
     revision: Positive
     by: Label
     trigger: Label
-    changes: Reason
+    changes: Text
 
 
 class LoopHalted(Event):
@@ -418,14 +420,14 @@ class ConditionEvent(Event):
 
     condition: Label
     severity: Label
-    summary: Reason
+    summary: Text
     reason: Reason | None = None
-    message: Reason | None = None
-    detail: Reason | None = None
-    remedy: Reason | None = None
-    node_id: Reason | None = None
-    config_key: Reason | None = None
-    subject: Reason | None = None
+    message: Text | None = None
+    detail: Text | None = None
+    remedy: Text | None = None
+    node_id: Text | None = None
+    config_key: Text | None = None
+    subject: Text | None = None
     since: Seconds | None = None
 
     @staticmethod

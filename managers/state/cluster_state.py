@@ -17,6 +17,7 @@ from managers.state.refusals import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, field_added_in_schema
 
 SMALL_CLUSTER_MAX = 12  # up to this many nodes, all read each other's lists of files
+LAST_RENTAL_SCHEMA = 3  # the first state schema with `last_rental_at`
 
 
 def snapshot_format_name(schema_version: int) -> str:
@@ -110,7 +111,7 @@ class ClusterState(StateRecord):
     experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
     withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
     # When a machine was last ordered; a ledger from before then is incomplete.
-    last_rental_at: Time | None = field_added_in_schema(3, None)
+    last_rental_at: Time | None = field_added_in_schema(LAST_RENTAL_SCHEMA, None)
     # Games that rented machines do not play, because they have stopped gaining. Other machines still play them.
     rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())
     # These two fields are private to schema1/ and are never written.

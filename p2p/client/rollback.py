@@ -1,4 +1,4 @@
-"""RollbackManager, as the RingRift documents name it: for the node in this process, or one over HTTP.
+"""RollbackManager: a client that rolls back champions, at the node in this process or at one over HTTP.
 
     manager = RollbackManager(ModelRegistry())
     should, reason = manager.should_rollback("square8_2p")
@@ -33,7 +33,7 @@ class RollbackManager:
 
         Automatic rollbacks still follow the `rollback` settings. `registry` is ignored, because the node uses its own.
         """
-        self._registry = registry
+        del registry
         self._thresholds = thresholds
 
     def should_rollback(self, model_id: str) -> tuple[bool, str]:

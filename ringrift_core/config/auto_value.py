@@ -25,11 +25,14 @@ CONVERSIONS: Operations = (int, float, operator.index, operator.neg, operator.po
 
 
 class AutoNumber(str):
-    """The text "auto", which is `number` wherever only a number makes sense."""
+    """The text "auto", which is `number` wherever only a number makes sense.
+
+    The loops below the class add its numeric operators: ARITHMETIC, COMPARISONS and CONVERSIONS.
+    """
 
     __slots__ = ("number",)
     __array_ufunc__ = None  # NumPy then uses the operators of this class, and does not make an array of text
-    __hash__ = str.__hash__
+    __hash__ = str.__hash__  # only one hash is possible: sets and dicts find the value as "auto", not as its number
     number: int | float
 
     def __new__(cls, number: float) -> Self:

@@ -10,6 +10,7 @@ import re
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
+from io import BufferedIOBase
 from pathlib import Path
 from typing import Any
 
@@ -46,7 +47,7 @@ def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     try:
         with path.open("rb") as file:
             lines = gzip.GzipFile(fileobj=file) if file.peek(len(GZIP)).startswith(GZIP) else file
-            for number, line in enumerate(iter(lambda: lines.readline(WHOLE_BYTES_MAX + 1), b""), 1):
+            for number, line in enumerate(_bounded_lines(lines), 1):
                 record = _parse_record_line(line)
                 if record is not None:
                     yield number, record
@@ -57,6 +58,12 @@ def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
         raise StorageError(f"{path}: this file does not exist") from None
     except (OSError, EOFError, zlib.error) as error:
         raise StorageError(f"{path}: damaged after line {number}: {error}") from error
+
+
+def _bounded_lines(file: BufferedIOBase) -> Iterator[bytes]:
+    """Yield the lines of a file, cutting those that are too long just past the limit."""
+    while line := file.readline(WHOLE_BYTES_MAX + 1):
+        yield line
 
 
 def _parse_record_line(line: bytes) -> GameRecord | None:

@@ -98,7 +98,16 @@ class GumbelSearch(BatchedSearch):
 
         values = values[:, : self.players].copy()
         distinct = self._count_distinct_positions(slots)
-        return RootResults(RaggedIds(ids, offsets), target, values, surprise, best, drawn, distinct, visits)
+        return RootResults(
+            legal=RaggedIds(ids, offsets),
+            target=target,
+            values=values,
+            surprise=surprise,
+            best=best,
+            drawn=drawn,
+            distinct=distinct,
+            visits=visits,
+        )
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""

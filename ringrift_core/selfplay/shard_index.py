@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
+from typing import NamedTuple
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -45,7 +46,17 @@ SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), 
 FROM shards WHERE state != 'quarantined'
 """
 
-ShardIndexRow = tuple[str, str, int, int, int, str, str]  # a row of the table `shards`
+
+class ShardIndexRow(NamedTuple):
+    """A row of the table `shards`."""
+
+    stem: str
+    config_key: str
+    games: int
+    samples: int
+    evaluations: int
+    created_at: str
+    state: str
 
 
 class ShardPresence(StrEnum):
@@ -91,16 +102,21 @@ class ShardScanResult:
         return self.totals.get(str(key), ShardTotals())
 
 
+class _Refusal(NamedTuple):
+    version: str  # the fingerprint of the manifest's file
+    reason: str
+
+
 @dataclass(frozen=True, slots=True)
 class _IndexedShards:
     stems: Set[str]
-    refused: Mapping[str, tuple[str, str]]  # by name of the shard: version of its manifest's file, and the reason
+    refused: Mapping[str, _Refusal]  # by name of the shard
 
 
 @dataclass(frozen=True, slots=True)
 class _FolderDiff:
     found: tuple[shard_manifest.ShardManifest, ...]
-    refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _IndexedShards
+    refused: Mapping[str, _Refusal]  # all that are refused now, as in _IndexedShards
     gone: Set[str]
     quarantined: Set[str]  # those of `gone` that are in quarantine
 
@@ -136,7 +152,7 @@ class ShardIndex:
                 totals = _query_totals(connection)
 
         suffix = shard_manifest.MANIFEST_SUFFIX
-        refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem][1]) for stem in sorted(change.refused))
+        refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem].reason) for stem in sorted(change.refused))
         return ShardScanResult(
             totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most
         )
@@ -159,13 +175,14 @@ class ShardIndex:
 def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
     stems = connection.execute("SELECT stem FROM places WHERE folder = ?", (place,)).fetchall()
     refused = connection.execute("SELECT stem, version, reason FROM refused WHERE folder = ?", (place,)).fetchall()
-    return _IndexedShards({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
+    refusals = {stem: _Refusal(version, reason) for stem, version, reason in refused}
+    return _IndexedShards({stem for (stem,) in stems}, refusals)
 
 
 def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit: int | None) -> _FolderDiff:
     """Compare a folder with its entries in the index. Only new manifests are read, up to `limit` valid ones."""
     manifests = list[shard_manifest.ShardManifest]()
-    refused = dict[str, tuple[str, str]]()
+    refused = dict[str, _Refusal]()
     for stem in sorted(present - indexed.stems):
         if len(manifests) == limit:
             break
@@ -173,16 +190,16 @@ def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit
         version = _file_fingerprint(path)
         if version is None:  # deleted since it was listed
             continue
-        if stem in indexed.refused and indexed.refused[stem][0] == version:
+        if stem in indexed.refused and indexed.refused[stem].version == version:
             refused[stem] = indexed.refused[stem]
             continue
         try:
             manifests.append(_read_valid_manifest(path))
         except UnreadableError as error:  # without a version, so that the next scan reads it again
-            refused[stem] = "", str(error).removeprefix(f"{path}: ")
+            refused[stem] = _Refusal("", str(error).removeprefix(f"{path}: "))
         except StorageError as error:
             if _file_fingerprint(path) is not None:
-                refused[stem] = version, str(error).removeprefix(f"{path}: ")
+                refused[stem] = _Refusal(version, str(error).removeprefix(f"{path}: "))
 
     gone = indexed.stems - present
     quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
@@ -277,7 +294,7 @@ def _build_row(
     games, samples, evaluations = totals
     created_at = manifest.header.created_at.astimezone(UTC).strftime(shard_manifest.TIME_FORMAT)
     evaluated = evaluations if manifest.searched_by_net else 0
-    return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
+    return ShardIndexRow(stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state)
 
 
 def _query_totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:

@@ -7,6 +7,7 @@ as they are free. Lanes share the time equally, so long searches and large board
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -37,7 +38,7 @@ class SearchQuery:
 
     game: Game
     net: NamedEvaluator
-    sims: int
+    sims: int  # at most SIMS_MAX
     until: float  # when the search is cut short
     root_logits: Mapping[int, float] | None = None  # restricts the root to these decisions; None allows all legal ones
     settings: AnySettings = LEVEL_SETTINGS
@@ -59,19 +60,34 @@ class SearchResult:
 FinishedSearches = list[tuple[int, SearchResult | None]]
 
 
+class _PendingSearch(NamedTuple):
+    number: int  # of the request
+    query: SearchQuery
+
+
+class _LaneKey(NamedTuple):
+    game: str
+    evaluator_id: int
+    sha256: str  # new weights of an evaluator need a new cache
+    settings: AnySettings
+    sims_max: int
+
+
 class EvaluatorSearchPool:
     """A lane: runs searches that share an evaluator, settings and a largest budget."""
 
     def __init__(self, first: SearchQuery, longest: int) -> None:
         """Create a lane for queries like `first`, with budgets up to `longest`, which is a key of SLOTS."""
-        slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
+        slots = SLOTS[longest]
+        if first.game.board.cell_count > SMALL_CELLS:
+            slots //= LARGE_SHARE
         settings = first.settings
         if isinstance(settings, GumbelSettings):
             settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
         self.evaluator = first.net.evaluator
-        self._running: dict[int, tuple[int, SearchQuery]] = {}  # request number and query, by slot
-        self.waiting: deque[tuple[int, SearchQuery]] = deque()
+        self._running: dict[int, _PendingSearch] = {}  # by slot
+        self.waiting: deque[_PendingSearch] = deque()
         self.used_s = 0.0  # virtual running time; the busy lane with the least goes next
         self.stepped_at = 0.0
 
@@ -97,8 +113,8 @@ class EvaluatorSearchPool:
 
     def cancel(self, number: int) -> None:
         """Drop the search of a request; no evaluation is pending between steps, so its slot can be reused at once."""
-        self.waiting = deque(search for search in self.waiting if search[0] != number)
-        self._running = {slot: search for slot, search in self._running.items() if search[0] != number}
+        self.waiting = deque(search for search in self.waiting if search.number != number)
+        self._running = {slot: search for slot, search in self._running.items() if search.number != number}
 
     def _start_queued_searches(self) -> None:
         if not self.waiting:
@@ -135,7 +151,7 @@ class EvaluatorSearchPool:
     def _drop_expired(self, now: float) -> FinishedSearches:
         expired_searches: FinishedSearches = [(number, None) for number, query in self.waiting if query.until <= now]
         if expired_searches:
-            self.waiting = deque((number, query) for number, query in self.waiting if query.until > now)
+            self.waiting = deque(search for search in self.waiting if search.query.until > now)
         return expired_searches
 
 
@@ -145,8 +161,7 @@ class SearchScheduler:
     def __init__(self, clock: Callable[[], float]) -> None:
         """Create a scheduler whose queries state their deadlines in the time of `clock`."""
         self._clock = clock
-        # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
-        self._lanes: dict[tuple[str, int, str, AnySettings, int], EvaluatorSearchPool] = {}
+        self._lanes: dict[_LaneKey, EvaluatorSearchPool] = {}
 
     @property
     def is_busy(self) -> bool:
@@ -161,14 +176,14 @@ class SearchScheduler:
         """Queue a search for the request with this number."""
         longest = min(limit for limit in SLOTS if limit >= query.sims)
         net = query.net
-        lane_key = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
+        lane_key = _LaneKey(str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest)
         lane = self._lanes.get(lane_key)
         if lane is None:
             lane = self._lanes[lane_key] = EvaluatorSearchPool(query, longest)
         if not lane.is_busy:
             # An idle lane rejoins level with the busy ones, so it cannot save up time.
             lane.used_s = min((other.used_s for other in self._lanes.values() if other.is_busy), default=0.0)
-        lane.waiting.append((number, query))
+        lane.waiting.append(_PendingSearch(number, query))
 
     def cancel(self, number: int) -> None:
         """Drop the queued or running search of a request, if it has one."""

@@ -23,7 +23,8 @@ class StderrTail:
 
     def feed(self, chunk: bytes) -> None:
         """Add the next bytes. An empty chunk means the end."""
-        for line in self._lines.feed(chunk) if chunk else self._lines.flush():
+        lines = self._lines.feed(chunk) if chunk else self._lines.flush()
+        for line in lines:
             if line.text.startswith(ERROR_PREFIX) and not self._error:
                 self._error = line.text
             if line.text.strip():
@@ -67,7 +68,8 @@ def _classify_failure(
         return ExitCause.FAILED, error or f"the process exited with code {code}"
     name = signal_name(signal_number)
     if name in CRASH_SIGNALS:
-        return ExitCause.FAILED, f"the process crashed ({name}){f': {error}' if error else ''}"
+        detail = f": {error}" if error else ""
+        return ExitCause.FAILED, f"the process crashed ({name}){detail}"
     if starved:
         return ExitCause.KILLED, "out of memory: the system killed the process; run fewer jobs here or free some memory"
     return ExitCause.KILLED, f"the process was killed with {name}"

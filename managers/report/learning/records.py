@@ -91,7 +91,8 @@ class GateReport(StateRecord):
     reason: Line
     at: float  # when it ended, unix seconds
     rows: tuple[GateMatchup, ...]
-    ablations: tuple[GateAblation, ...] = ()  # played after `rows`, where released clients reject further opponents
+    # Played after `rows`, and listed separately because older clients reject unknown opponents.
+    ablations: tuple[GateAblation, ...] = ()
 
 
 class NetAncestor(StateRecord):

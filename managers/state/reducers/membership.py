@@ -2,7 +2,7 @@
 
 from typing import TypeVar
 
-from managers.state.cluster_state import ClusterState
+from managers.state.cluster_state import LAST_RENTAL_SCHEMA, ClusterState
 from managers.state.commands import (
     AddViewToken,
     ConfirmRentals,
@@ -23,16 +23,16 @@ Node = TypeVar("Node", Member, GuestInvitation)
 
 
 def add_invitation(state: ClusterState, payload: Invite, now: float) -> ClusterState:
-    """Add an invitation."""
+    """Add an invitation. Raises CommandRefused if its name is in use or the cluster is full."""
     _require_free_name(state, payload.node)
     invitation = GuestInvitation(**payload.model_dump(exclude={"kind"}), created_at=now)
-    if payload.origin is NodeTrustOrigin.RENTED and state.schema_version >= 3:
+    if payload.origin is NodeTrustOrigin.RENTED and state.schema_version >= LAST_RENTAL_SCHEMA:
         state = state.model_copy(update={"last_rental_at": now})
     return state.model_copy(update={"invitations": {**state.invitations, payload.node: invitation}})
 
 
 def add_view_token(state: ClusterState, payload: AddViewToken, now: float) -> ClusterState:
-    """Add a view token."""
+    """Add a view token. Raises CommandRefused if its name is in use or the cluster is full."""
     _require_free_name(state, payload.name)
     token = ViewToken(**payload.model_dump(exclude={"kind"}), created_at=now)
     return state.model_copy(update={"view_tokens": {**state.view_tokens, payload.name: token}})

@@ -13,7 +13,9 @@ from managers.state.records.tasks import VARIANTS_MAX
 from p2p.cli.shared_options import parse_duration
 from ringrift_core.config.settings_patch import reject_per_node_key
 
-GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to its writer, but two values here
+# Detects decimal or thousands commas, as in 0,003 or 1,000, which would be split as a list.
+# Only the leading zero reveals them: 1,500 cannot be told from a list such as 64,128.
+GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")
 
 
 def expand_variants(assignments: Sequence[str]) -> list[dict[str, str]]:
@@ -47,13 +49,14 @@ def build_request(share: str | None, budget: str | None, **fields: object) -> Ex
 
 def parse_fraction(text: str) -> float:
     """Parse a share that is written as 25%, 25 or 0.25."""
+    message = f"--share is {text[:40]!r}; use a value from 1% to 100%"
     try:
         number = float(text.strip().removesuffix("%"))
     except ValueError:
-        number = 0.0
+        raise typer.BadParameter(message) from None
     share = number / 100 if "%" in text or number > 1 else number
     if not 0.01 <= share <= 1:
-        raise typer.BadParameter(f"--share is {text[:40]!r}; use a value from 1% to 100%")
+        raise typer.BadParameter(message)
     return share
 
 

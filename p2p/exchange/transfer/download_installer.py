@@ -10,7 +10,7 @@ from managers.files.shard_table import remove_shard, shard_path
 from managers.machine.node_folder import NodeFolder
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.exchange.transfer.partial_downloads import PartialFile
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.matches.match_file import read_match
 from ringrift_core.game.config_key import ConfigKey
@@ -47,14 +47,24 @@ class DownloadInstaller:
         `manifest` is the manifest of a shard. Raises FetchError when the file is invalid for its kind, and StorageError
         when the disk fails.
         """
-        if kind == "net":
-            return await self._install_net(file, sha256, game)
-        if manifest is not None and validate is not None:
-            target = destination_path(self._folder, sha256, kind, game)
-            return await self._validate_and_install(file, target, manifest, validate)
-        return await asyncio.to_thread(self._move_into_place, file, sha256, kind, game, manifest)
+        target = destination_path(self._folder, sha256, kind, game)
+        match kind:
+            case "net":
+                await self._install_net(file, sha256, game)
+            case "weights":  # the training process checks them
+                await asyncio.to_thread(file.move_to, target)
+            case "shard":
+                if manifest is None:
+                    raise InvariantError(f"shard {sha256[:16]} was downloaded without its manifest")
+                if validate is None:
+                    await asyncio.to_thread(_install_shard, file, target, manifest)
+                else:
+                    await self._validate_and_install_shard(file, target, manifest, validate)
+            case _:
+                await asyncio.to_thread(self._install_result_or_run, file, target, sha256, kind, game)
+        return target
 
-    async def _install_net(self, file: PartialFile, sha256: str, game: str) -> Path:
+    async def _install_net(self, file: PartialFile, sha256: str, game: str) -> None:
         """Admit a net through the NetImporter, which reads it in a separate process."""
         staged = self._folder.incoming_nets / f"{sha256}.pth"
         await asyncio.to_thread(file.move_to, staged)
@@ -65,11 +75,10 @@ class DownloadInstaller:
             await asyncio.to_thread(staged.unlink, missing_ok=True)
             raise
         await asyncio.to_thread(staged.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
-        return self._folder.net(sha256)
 
-    async def _validate_and_install(
+    async def _validate_and_install_shard(
         self, file: PartialFile, target: Path, manifest: bytes, validate: ShardValidator
-    ) -> Path:
+    ) -> None:
         staged = self._folder.incoming / target.name
 
         def stage() -> None:
@@ -87,21 +96,8 @@ class DownloadInstaller:
             await asyncio.to_thread(commit)
         finally:
             await asyncio.to_thread(remove_shard, staged)
-        return target
 
-    def _move_into_place(
-        self, file: PartialFile, sha256: str, kind: FileKind, game: str, manifest: bytes | None
-    ) -> Path:
-        target = destination_path(self._folder, sha256, kind, game)
-        if kind == "weights":  # the training process checks them
-            file.move_to(target)
-            return target
-        if manifest is not None:
-            file.move_to(target)
-            write_atomic(target.with_suffix(MANIFEST_SUFFIX), manifest)  # last: the manifest completes a shard
-            fsync_folder(target.parent)
-            return target
-
+    def _install_result_or_run(self, file: PartialFile, target: Path, sha256: str, kind: FileKind, game: str) -> None:
         staged = self._folder.incoming / target.name  # the file is checked under its final name
         file.move_to(staged)
         try:
@@ -113,7 +109,12 @@ class DownloadInstaller:
             move_atomic(staged, target)
         finally:
             staged.unlink(missing_ok=True)
-        return target
+
+
+def _install_shard(file: PartialFile, target: Path, manifest: bytes) -> None:
+    file.move_to(target)
+    write_atomic(target.with_suffix(MANIFEST_SUFFIX), manifest)  # last: the manifest completes a shard
+    fsync_folder(target.parent)
 
 
 def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:

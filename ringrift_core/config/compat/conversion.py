@@ -65,7 +65,9 @@ def _render_converted_file(source: Path, environment: Mapping[str, str]) -> tupl
         assignments = (f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items())
         return "".join(assignments), conf.migration
 
-    if not read_yaml(source, str(source)).keys().isdisjoint(GROUPS):
+    sections = read_yaml(source, str(source))
+    is_hosts_file = any(group in sections for group in GROUPS)
+    if is_hosts_file:
         hosts = read_hosts(source)
         return _dump_yaml({HOSTS: hosts.fields_by_host}), hosts.migration
 
