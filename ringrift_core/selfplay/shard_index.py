@@ -9,6 +9,7 @@ from its folder still counts, unless it is in the folder's quarantine. A shard i
 index is lost, the next scan makes a new one from the folders; it then lacks the shards that were deleted before.
 """
 
+import logging
 import os
 import sqlite3
 from collections.abc import Iterator, Mapping, Set
@@ -45,6 +46,8 @@ SUMS = """
 SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
 FROM shards WHERE state != 'quarantined'
 """
+
+logger = logging.getLogger(__name__)
 
 
 class ShardIndexRow(NamedTuple):
@@ -94,7 +97,7 @@ class ShardScanResult:
     totals: Mapping[str, ShardTotals]  # by config key
     new: int  # shards that this folder did not have at its last scan
     gone: int  # shards that have gone from the folder since then
-    refused: tuple[RefusedShard, ...]  # all refused shards in the folder, sorted by name
+    refused: tuple[RefusedShard, ...]  # all shards in the folder that any scan has refused, sorted by name
     is_complete: bool = True  # False if the scan stopped at its limit, so there may be more new shards
 
     def of(self, key: ConfigKey) -> ShardTotals:
@@ -118,7 +121,7 @@ class _FolderDiff:
     found: tuple[shard_manifest.ShardManifest, ...]
     refused: Mapping[str, _Refusal]  # all that are refused now, as in _IndexedShards
     gone: Set[str]
-    quarantined: Set[str]  # those of `gone` that are in quarantine
+    quarantined: Mapping[str, list[str]]  # those of `gone` that are in quarantine, with the names of their parts
 
 
 class ShardIndex:
@@ -185,7 +188,9 @@ def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit
     refused = dict[str, _Refusal]()
     for stem in sorted(present - indexed.stems):
         if len(manifests) == limit:
-            break
+            if stem in indexed.refused:
+                refused[stem] = indexed.refused[stem]
+            continue
         path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
         version = _file_fingerprint(path)
         if version is None:  # deleted since it was listed
@@ -202,7 +207,7 @@ def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit
                 refused[stem] = _Refusal(version, str(error).removeprefix(f"{path}: "))
 
     gone = indexed.stems - present
-    quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
+    quarantined = _find_quarantined(folder / shard_manifest.QUARANTINE, gone)
     return _FolderDiff(tuple(manifests), refused, gone, quarantined)
 
 
@@ -214,11 +219,28 @@ def _list_shard_stems(folder: Path) -> Iterator[str]:
             yield stem
 
 
-def _list_quarantined(folder: Path) -> Iterator[str]:
-    """The names of the shards in a quarantine, whose files may have a number or `.reason` after the name."""
-    for name in _list_file_names(folder) if folder.is_dir() else []:
-        if shard_manifest.STEM.fullmatch(name[: shard_manifest.STEM_DIGITS]):
-            yield name[: shard_manifest.STEM_DIGITS]
+def _find_quarantined(folder: Path, stems: Set[str]) -> dict[str, list[str]]:
+    """Return those of `stems` that are in a quarantine, each with the names of its parts if it is a merged shard."""
+    if not stems or not folder.is_dir():
+        return {}
+    parts_by_stem: dict[str, list[str]] = {}
+    for name in _list_file_names(folder):
+        stem = name[: shard_manifest.STEM_DIGITS]  # a number or `.reason` may follow
+        if stem in stems:
+            parts = parts_by_stem.setdefault(stem, [])
+            if Path(name).suffixes == [shard_manifest.MANIFEST_SUFFIX]:
+                parts.extend(_read_part_stems(folder / name))
+    return parts_by_stem
+
+
+def _read_part_stems(path: Path) -> list[str]:
+    """Return the names of the parts that a quarantined manifest lists, or none if it cannot be read."""
+    try:
+        manifest = shard_manifest.ShardManifest.parse(read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX))
+    except StorageError as error:
+        logger.warning("if %s was a merged shard, its games still count: %s", path, error)
+        return []
+    return [part.stem for part in manifest.parts]
 
 
 def _list_file_names(folder: Path) -> list[str]:
@@ -255,7 +277,11 @@ def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _Fo
         [_shard_row(manifest) for manifest in change.found],
     )
     parts = [row for manifest in change.found for row in _merged_source_rows(manifest)]
-    connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
+    connection.executemany(
+        "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state "
+        "WHERE state = 'quarantined'",
+        parts,
+    )
     new_places = [(place, manifest.stem) for manifest in change.found]
     connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", new_places)
 
@@ -267,6 +293,12 @@ def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _Fo
     ]
     connection.executemany(
         "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
+    )
+    # A merged shard counts as its parts, so they follow it into quarantine, unless a folder still has either.
+    connection.executemany(
+        "UPDATE shards SET state = 'quarantined' WHERE stem = ?1 "
+        "AND NOT EXISTS (SELECT 1 FROM places WHERE stem IN (?1, ?2))",
+        [(part, stem) for stem, part_stems in change.quarantined.items() for part in part_stems],
     )
 
     connection.execute("DELETE FROM refused WHERE folder = ?", (place,))

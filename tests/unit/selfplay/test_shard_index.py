@@ -1,6 +1,7 @@
 """The index of shards: what counts, what is read, what is lost."""
 
 import sqlite3
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay import shard_index
 from ringrift_core.selfplay.shard_check import quarantine_shard
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
-from ringrift_core.selfplay.shard_manifest import ShardPlayer
+from ringrift_core.selfplay.shard_manifest import MergedSourceShard, ShardPlayer
 from ringrift_core.storage import read_bounded
 from tests.support.builders.manifests import NOON, manifest, write_manifest
 from tests.support.builders.training_shards import games, shard
@@ -202,3 +203,32 @@ def test_a_scan_that_fails_keeps_nothing(index, folder, monkeypatch):
             index.scan(folder)
     assert index.totals(HEX) == before
     assert index.scan(folder).of(HEX).shards == 2
+
+
+def test_a_scan_that_stops_at_its_limit_keeps_known_refusals(index, folder):
+    (folder / f"{'f' * 16}.json").write_text("{")
+    (refusal,) = index.scan(folder).refused
+    for number in (1, 2):
+        write_manifest(folder, manifest(number))
+    result = index.scan(folder, most=1)
+    assert (result.new, result.refused) == (1, (refusal,))
+
+
+@pytest.mark.parametrize(("case", "games_left"), [("alone", 0), ("part kept", 3), ("copy kept", 6), ("damaged", 6)])
+def test_a_quarantined_merged_shard_takes_the_games_that_only_it_holds(index, folder, tmp_path, case, games_left):
+    parts = tuple(MergedSourceShard(manifest(number).stem, 3, 50, 7) for number in (1, 2))
+    merged = replace(manifest(3, games=6, samples=100), parts=parts)
+    path = write_manifest(folder, merged)
+    if case == "part kept":
+        write_manifest(folder, manifest(1))
+    if case == "copy kept":
+        index.scan(write_manifest(tmp_path / "fetched", merged).parent)
+    before = index.scan(folder).of(HEX)
+    assert before.games == 6
+
+    if case == "damaged":
+        path.write_text("{")
+    quarantine_shard(path, "does not replay")
+    assert index.scan(folder).of(HEX).games == games_left
+    write_manifest(folder, merged)
+    assert index.scan(folder).of(HEX) == before
