@@ -41,6 +41,13 @@ def is_read_error(error: BaseException | None) -> bool:
     return error is not None and (isinstance(error, UnreadableError) or is_read_error(error.__cause__))
 
 
+def is_disk_error(error: BaseException | None) -> bool:
+    """Whether an error comes from a failed read or write, and so says nothing about the content of a file."""
+    if isinstance(error, OSError):  # not any code: a seek to a wrong offset in a damaged archive gives EINVAL
+        return error.errno == errno.EIO or error.errno in ADVICE
+    return error is not None and (isinstance(error, UnreadableError) or is_disk_error(error.__cause__))
+
+
 def fsync_file(handle: int) -> None:
     """Wait until a file, or the list of files in a folder, is on the disk; OSError when the disk fails.
 

@@ -18,6 +18,7 @@ from ringrift_core import incompatible_data as detection
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.storage import UnreadableError
 from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]
@@ -56,8 +57,10 @@ def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
                     yield from _parse_multiline_records(path, number, rest)
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
-    except (OSError, EOFError, zlib.error) as error:
+    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
         raise StorageError(f"{path}: damaged after line {number}: {error}") from error
+    except OSError as error:
+        raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
 
 
 def _bounded_lines(file: BufferedIOBase) -> Iterator[bytes]:

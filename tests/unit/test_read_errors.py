@@ -17,6 +17,8 @@ from managers.state.ports import LaunchError
 from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.exchange.audits.blocklist import GuestGameBlocklist
 from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.transfer.download_installer import DownloadInstaller
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.node.data_folder import has_raft_log, has_single_node_log
 from p2p.transport.client.errors import NodeNotRunningError
 from p2p.transport.client.unix_socket import fetch_blocking
@@ -25,6 +27,7 @@ from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.match_file import read_rating_exclusions
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.record_reader import read_records
 from ringrift_core.jobs.contest import is_net_of_size
 from ringrift_core.jobs.match_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
@@ -207,3 +210,22 @@ def test_a_file_whose_status_is_unknown_is_not_taken_for_a_missing_one(folder, n
         pytest.raises(StorageError, match="Input/output"),
     ):
         read(folder)
+
+
+def test_unreadable_game_records_are_not_called_damaged(tmp_path):
+    path = write(tmp_path / "games.jsonl", "{}")
+    with unreadable(path), pytest.raises(UnreadableError, match="cannot be read: Permission denied"):
+        list(read_records(path))
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"), [(errno.EIO, StorageError), (errno.ENOSPC, StorageError), (errno.EINVAL, FetchError)]
+)
+def test_a_downloaded_net_is_not_blamed_for_the_disk(folder, code, expected):
+    async def admit(_path, _key):
+        raise StorageError("not admitted") from OSError(code, os.strerror(code))
+
+    download = SimpleNamespace(move_to=write)
+    with pytest.raises(expected, match="not admitted"):
+        asyncio.run(DownloadInstaller(folder, admit).install(download, "a" * 64, "net", GAME, None))
+    assert not list(folder.incoming_nets.iterdir())

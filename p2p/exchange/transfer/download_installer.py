@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.checkpoint_import import AdmittedNet
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
-from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
+from ringrift_core.storage import fsync_folder, is_disk_error, make_folder, move_atomic, write_atomic
 from ringrift_core.training.run_files.migration_archive import read_archive_header
 
 RUN_COPY = ".zip"  # the suffix of a copy of a training run
@@ -71,7 +71,7 @@ class DownloadInstaller:
         try:
             with _as_fetch_errors(sha256, "net"):
                 await self._admit(str(staged), ConfigKey.parse(game))
-        except FetchError:
+        except (FetchError, StorageError):
             await asyncio.to_thread(staged.unlink, missing_ok=True)
             raise
         await asyncio.to_thread(staged.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
@@ -176,4 +176,6 @@ def _as_fetch_errors(sha256: str, kind: FileKind) -> Iterator[None]:
     try:
         yield
     except (StorageError, RulesError) as error:
+        if is_disk_error(error):
+            raise
         raise FetchError(f"{kind} {sha256[:16]} was discarded: {error}") from error
