@@ -135,7 +135,9 @@ class ShardReplicator:
 
         # Choose what to fetch, and make space for it within the quota.
         wanted_refs = self._shards_to_fetch(local_refs, holders, alive)
-        due_refs = [ref for ref in wanted_refs if not self._tick_retry_backoff(ref.sha256)]
+        had_paused_shards = bool(self._paused)
+        self._count_down_pauses()
+        due_refs = [ref for ref in wanted_refs if ref.sha256 not in self._paused]
         to_fetch, to_delete = self._fit_to_quota(local_refs, due_refs, holders, alive)
         retried = {ref.sha256 for ref in wanted_refs} & {*self._paused, *(ref.sha256 for ref in to_fetch)}
         self._fetch_errors = {sha256: error for sha256, error in self._fetch_errors.items() if sha256 in retried}
@@ -144,7 +146,7 @@ class ShardReplicator:
         elif to_delete:
             to_fetch = []  # a training may be reading the old shards, so there is no space until it ends
 
-        has_work = to_fetch or to_delete or has_withdrawn_shards or self._paused or self._source.blocked_guests
+        has_work = to_fetch or to_delete or has_withdrawn_shards or had_paused_shards or self._source.blocked_guests
         self._settled = None if has_work else inputs
         return await self._fetch_all(to_fetch[:FETCHED_PER_PASS], self._drop_blocked_guests(holders))
 
@@ -277,9 +279,6 @@ class ShardReplicator:
             self._duty.record_progress()
         return True
 
-    def _tick_retry_backoff(self, sha256: str) -> bool:
-        """Count down a shard's pause after a failed fetch, and return whether it is still paused."""
-        passes_left = self._paused.pop(sha256, 0)
-        if passes_left > 0:  # the entry stays until the retry, so that no pass counts as settled before it
-            self._paused[sha256] = passes_left - 1
-        return passes_left > 0
+    def _count_down_pauses(self) -> None:
+        """Shorten every pause by one pass and drop those that are over, even of shards that are no longer wanted."""
+        self._paused = {sha256: passes - 1 for sha256, passes in self._paused.items() if passes > 0}

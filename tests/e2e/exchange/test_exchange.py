@@ -4,6 +4,7 @@ import asyncio
 import re
 import shutil
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -106,6 +107,23 @@ def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Pa
         assert await passes(1) >= 2
 
     run(tmp_path, test)
+
+
+def test_passes_settle_after_a_shard_that_could_not_be_fetched_is_gone(tmp_path: Path):
+    async def test(world: ExchangeCluster) -> None:
+        await world.look()
+        arrays = world["n1"].folder.shards(GAME) / f"{world['n1'].make(1)}.npz"
+        arrays.write_bytes(arrays.read_bytes()[::-1])
+        assert await world.look("n2") == 0
+        world.silent.add("n1")
+        for _ in range(shard_replicator.REFUSED_PASSES + 2):
+            await world.look("n2")
+
+        with patch.object(shard_replicator, "missing_assigned_shards", return_value=[]) as compare:
+            await world.look("n2")
+        compare.assert_not_called()
+
+    run(tmp_path, test, ("n1", "n2"))
 
 
 def test_the_first_games_of_a_cluster_do_not_wait_for_the_usual_interval(
