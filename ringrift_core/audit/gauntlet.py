@@ -31,7 +31,7 @@ from ringrift_core.search.settings import NEWEST_SEARCH
 AUDITED_SHARE = 0.1  # share of a matchup's games that are audited
 GAMES_MIN = 8  # at least this many games of a matchup are audited, if it has that many
 SEARCH_S = 120.0  # time limit for all matches; large nets on slow machines get through fewer decisions
-CHAMPION_MATCHUP = 2  # index of the champion's matchup, after random and heuristic
+CHAMPION_MATCHUP = 2  # index of the champion's matchup, after random and heuristic, if there is a champion
 CHAMPION_WEIGHT = 4  # that matchup decides a promotion, so it gets this many times as long as another
 # Rounding may explain a fixed number of mismatches, plus a share of all decisions.
 MISMATCHES_FREE = 4
@@ -139,14 +139,19 @@ def audit_decisions(
     checkers: Callable[[StoredMatch], Mapping[int, DecisionChecker]],
     rng: np.random.Generator,
     limit_s: float = SEARCH_S,
+    *,
+    has_champion: bool = True,
 ) -> int:
     """Audit a sample of the games in `blocks`. Return the number of decisions checked.
 
+    The matches share `limit_s` equally, except that the one against a champion gets more.
     Raises StorageError if too many differ.
     """
     audited = 0
     mismatches = 0
-    weights = {i: CHAMPION_WEIGHT if i == CHAMPION_MATCHUP else 1 for i, _, _ in blocks if i < len(matches)}
+    weights = {number: 1 for number, _, _ in blocks if number < len(matches)}
+    if has_champion and CHAMPION_MATCHUP in weights:
+        weights[CHAMPION_MATCHUP] = CHAMPION_WEIGHT
     for number, match in enumerate(matches):
         game_ranges = [
             (first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number

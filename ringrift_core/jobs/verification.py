@@ -57,7 +57,9 @@ def verify_guest_gauntlet(spec: GauntletVerificationSpec, emit: EmitReport, stop
         checkers = DecisionCheckerCache(key, nets, request.sims, request.search, make_raise_if_stopped(stopped))
         book = OpeningBook.of(key, requested.settings.book)
         rng = np.random.default_rng()
-        decisions_checked = audit_decisions(book, matches, spec.blocks, checkers.for_match, rng, spec.search_s)
+        decisions_checked = audit_decisions(
+            book, matches, spec.blocks, checkers.for_match, rng, spec.search_s, has_champion=champion is not None
+        )
     except JobStopped:
         emit({"event": "stopped"})
         return

@@ -168,3 +168,20 @@ def test_a_result_of_another_search_is_refused(folder: Path, stem: str, search: 
     path = write_gauntlet(folder, result.model_copy(update={"candidate": candidate}))
     with pytest.raises(StorageError, match="requested search, version 2"):
         verify_gauntlet(WANTED, folder, path.stem)
+
+
+@pytest.mark.parametrize(("has_champion", "expected_s"), [(True, [4, 4, 16, 4]), (False, [7, 7, 7, 7])])
+def test_only_a_match_against_a_champion_gets_more_time(folder, stem, monkeypatch, has_champion, expected_s):
+    budgets_s = []
+
+    def recompute(book, games, checkers, rng, budget_s):
+        budgets_s.append(budget_s)
+        return match_moves.recompute_decisions(book, games[:1], checkers, rng, budget_s)
+
+    monkeypatch.setattr("ringrift_core.audit.gauntlet.recompute_decisions", recompute)
+    _, matches = read_all(folder, stem)
+    blocks = [(matchup, 0, 1) for matchup in range(4)]
+    checkers = {0: find_heuristic_mismatches}
+    rng = np.random.default_rng(1)
+    audit_decisions(OpeningBook.of(KEY), matches, blocks, lambda _: checkers, rng, 28, has_champion=has_champion)
+    assert budgets_s == expected_s
