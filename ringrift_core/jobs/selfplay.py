@@ -12,7 +12,7 @@ import itertools
 import logging
 import platform
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
@@ -116,8 +116,10 @@ def _count_slots(spec: SelfplaySpec, learner: NamedEvaluator) -> int:
 
 def _resume_unfinished_games(folder: Path, key: ConfigKey, models: list[NamedEvaluator], selfplay: Selfplay) -> None:
     players = [model.sha256 for model in models]
-    with suppress(RulesError):  # games that do not replay are dropped
+    try:
         selfplay.resume(claim_unfinished(folder, key, players, datetime.now(UTC).timestamp()))
+    except RulesError as error:
+        logger.warning("dropping unfinished games, because one does not replay: %s", error)
 
 
 def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:

@@ -56,16 +56,20 @@ def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s
     out. `now_s` is in Unix seconds.
     """
     for path in unfinished_files.list_unfinished(folder, str(key)):
+        is_claimed = False
         try:
             is_expired = now_s - unfinished_files.modified_at(path) > AGE_MAX_S
             content = read_bounded(path, unfinished_files.BYTES_MAX)
             path.unlink()
+            is_claimed = True
             manifest, arrays = unfinished_files.split_manifest_and_arrays(content)
             columns = ShardColumns.from_npz(arrays, manifest)
         except UnreadableError as error:
             logger.warning("leaving unfinished games to a later job: %s", error)
             continue
-        except (OSError, StorageError):  # taken by another job, damaged, or too large
+        except (OSError, StorageError) as error:
+            if is_claimed or path.exists():  # otherwise another job has taken the file
+                logger.warning("dropping unfinished games in %s: %s", path.name, error)
             path.unlink(missing_ok=True)
             continue
         if not is_expired and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:

@@ -33,11 +33,11 @@ def check_match(match: StoredMatch) -> None:
     if book is not None:
         opening_numbers = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(opening_numbers):
-            location = f"game {block * match.players}: opening {number}: {match.book}"
+            location = f"game {block * match.players}"
             if number >= len(book.openings):
-                raise StorageError(f"{location} has no such opening")
+                raise StorageError(f"{location}: the book {book.record.name} has no opening {number}")
             if number in opening_numbers[:block]:
-                raise StorageError(f"{location} contains this opening, but it was already used in this match")
+                raise StorageError(f"{location}: opening {number} was already used in this match")
 
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]

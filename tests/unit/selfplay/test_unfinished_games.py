@@ -108,7 +108,7 @@ def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
 
 
 @pytest.mark.parametrize("fault", ["illegal", "another target", "cut off"])
-def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: str):
+def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: str, caplog):
     game, left = begun(tmp_path)[0], tmp_path / "left"
     claim_unfinished(left, KEY, [NET], NOW_S)
     if fault == "illegal":
@@ -122,6 +122,7 @@ def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: s
     reports: list[dict[str, Any]] = []
     run_selfplay(spec(tmp_path, games=2), reports.append, lambda: False)  # to the end of all games in play
     assert reports[-1]["written_games"] == 2
+    assert "dropping unfinished games" in caplog.text
     assert {verdict.fault for verdict in check_folder(tmp_path / "shards", 0.0).verdicts} == {None}
 
 

@@ -66,10 +66,10 @@ def test_the_book_is_ours_and_no_opening_is_used_twice():
     with pytest.raises(StorageError, match=r"the openings are from the book other \(0000"):
         check_match(match.model_copy(update={"book": OpeningBookRef(name="other", sha256="0" * 64)}))
     twice = match.model_copy(update={"games": match.games[:2] * 2})
-    with pytest.raises(StorageError, match=r"game 2: opening \d+: .*was already used"):
+    with pytest.raises(StorageError, match=r"^game 2: opening \d+ was already used in this match$"):
         check_match(twice)
     none = lying(lying(match, 2, opening=1024), 3, opening=1024)
-    with pytest.raises(StorageError, match=r"game 2: opening 1024: .*has no such opening"):
+    with pytest.raises(StorageError, match=f"^game 2: the book {match.book.name} has no opening 1024$"):
         check_match(none)
 
 
