@@ -14,6 +14,7 @@ from managers.cluster.usage_records import GpuEfficiency, WasteCause
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.pacing import LearningLoopTuner
+from managers.deciders.scheduling.training_limits import GPUS_PER_RUN
 from managers.jobs.game_counts import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import Member, NodeTrustOrigin
@@ -47,7 +48,7 @@ def find_demand_limit(
     """The limit on useful machines; None if any number is useful. Only the leader has an `efficiency`."""
     members = state.members.values()
     rented = [member for member in members if member.is_rented and not member.draining]
-    limits = (*_limits_from_loop_state(state, settings), *_efficiency_limits(state, rented, efficiency))
+    limits = (*_limits_from_loop_state(state, settings), *_efficiency_limits(state, settings, rented, efficiency))
     return min((*limits, *_search_depth_limits(state, settings, len(rented))), default=None)
 
 
@@ -100,7 +101,7 @@ def _games_unneeded_reason(state: ClusterState, settings: Settings, game: str) -
 
 
 def _efficiency_limits(
-    state: ClusterState, rented: Sequence[Member], efficiency: GpuEfficiency | None
+    state: ClusterState, settings: Settings, rented: Sequence[Member], efficiency: GpuEfficiency | None
 ) -> Iterator[UsefulMachineLimit]:
     # Stop renting if most machines that have had time to deliver games have none counted.
     due = [member for member in rented if state.now - member.joined_at > START_S + game_counting_delay_s(state)]
@@ -113,4 +114,9 @@ def _efficiency_limits(
         return
     if reason := SHARED_BOTTLENECKS.get(WasteCause(efficiency.bottleneck)):
         affected = efficiency.share + efficiency.wasted.get(efficiency.bottleneck, 0.0)
-        yield UsefulMachineLimit(max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0))), reason)
+        machines = max(PROBES, ceil(len(rented) * efficiency.share / (affected or 1.0)))
+        is_training_slow = efficiency.bottleneck in {WasteCause.TRAINING_BEHIND, WasteCause.TRAINING_STALLED}
+        if is_training_slow and settings.training.concurrency_limit is None:
+            # While games take turns at training, more machines also add training runs.
+            machines = max(machines, GPUS_PER_RUN * len(settings.active_games))
+        yield UsefulMachineLimit(machines, reason)

@@ -26,6 +26,7 @@ from managers.deciders.learning.promotion_controller import PromotionController
 from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
@@ -147,7 +148,7 @@ class ClusterSim(Timeline):
             node.begin()
         if plan.settings.selfplay.bootstrap == "expert":
             for game in plan.settings.games:
-                self.force(game, EXPERT_ELOS[game])
+                self._adopt_bundled_net(game)
         if plan.round_s:
             self.every(plan.round_s, self._shorten_job_history)
         if plan.faults.until_s:
@@ -213,6 +214,12 @@ class ClusterSim(Timeline):
             self.living = LiveNodes(self.owner.name, nodes, guests, draining, guests, on_ring, audited)
             for name in sorted(before.non_draining - self.living.non_draining):
                 self.shards.hand_over(self.nodes[name])
+
+    def _adopt_bundled_net(self, game: str) -> None:
+        name = self.world.brought(f"{game}/bundled", EXPERT_ELOS[game])
+        size_bytes = self.world.size_bytes(name, game)
+        self.people.propose(AddNet(game=game, sha256=name, size_bytes=size_bytes, version=1, parent=None))
+        self.people.propose(build_bundled_promotion(self.state.learner(game), name))
 
     def force(self, game: str, elo: float) -> str:
         """A person brings a net and makes it champion at once."""

@@ -49,6 +49,15 @@ def test_renting_stops_while_games_do_not_reach_training(fault, reason):
     assert reason in why
 
 
+def test_slow_training_still_allows_the_machines_with_which_all_games_train_at_once():
+    fleet = MeteredFleet().start_all()
+    fleet.passes = 0.6
+    fleet.run(minutes=40)
+    observed = RenterObservations(efficiency=fleet.estimator.efficiency)
+    settings = Settings.model_validate({"games": "all"})
+    assert build_cluster_view(fleet.cluster.state, settings, observed).useful_machines == 24
+
+
 @pytest.mark.parametrize(("sims", "useful"), [(128, None), (256, 100)])
 def test_renting_stops_when_searches_are_very_deep(sims, useful):
     fleet = MeteredFleet().start_all()
