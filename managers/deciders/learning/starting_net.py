@@ -134,7 +134,7 @@ def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, st
 def is_adapted_champion(state: ClusterState, game: str, net: NetRecord) -> bool:
     """Whether a net of `game` was adapted from a present or former champion of another game."""
     other_learners = (learner for learner in state.learners.values() if learner.game != game)
-    champions = (reign.sha256 for learner in other_learners for reign in learner.reigns)
+    champions = {reign.sha256 for learner in other_learners for reign in learner.reigns}
     return net.job is None and net.parent in champions
 
 
