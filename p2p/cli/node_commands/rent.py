@@ -119,7 +119,8 @@ def rent(
     if trial:
         from p2p.cli.node_commands.rent_trial import run_trial
 
-        raise typer.Exit(run_trial(load, target, costs, dollars, dry_run=dry_run, as_json=as_json))
+        run_node = run_machine_renter_node
+        raise typer.Exit(run_trial(load, target, costs, dollars, run_node=run_node, dry_run=dry_run, as_json=as_json))
     if costs is None:
         raise typer.Exit(rent_with_new_node(load, dollars, dry_run=dry_run, as_json=as_json))
     if has_plan:

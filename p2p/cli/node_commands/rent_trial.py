@@ -2,6 +2,7 @@
 
 import time
 import uuid
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -11,19 +12,18 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.cost_report import TRIAL_WHILE_RENTING, BudgetChangeRequest, CostReport, build_stored_cost_report
 from managers.rental.ledger_storage import read_ledger
 from managers.runtime.redaction import list_secret_settings
-from p2p.cli.node_commands import rent
 from p2p.cli.node_commands.rent_preview import SettingsLoader, preview_running_node, preview_stopped_node, print_preview
-from p2p.cli.target_node import NodeTarget
+from p2p.cli.target_node import NodeTarget, call_node, parse_response
 from p2p.rental.proof.trial_report import ProofProgress, format_trial_report, has_trial_passed, is_trial_over
 from p2p.rental.providers.api_keys import read_api_keys
 from ringrift_core.config.environment import copy_environment
-from ringrift_core.config.loading import LoadedSettings
 from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import make_folder, write_atomic
 
 TRIAL_DOLLARS = 3.0  # more than a trial costs, because a machine is ordered only if the money lasts for an hour
+POLL_S = 5.0
 REPORT_NAME = "rental-trial.txt"
 
 
@@ -33,10 +33,14 @@ def run_trial(
     costs: CostReport | None,
     dollars: float | None,
     *,
+    run_node: Callable[..., int],
     dry_run: bool,
     as_json: bool,
 ) -> int:
-    """Run a trial and return the exit code. `costs` come from the running node; if they are None, a node is started."""
+    """Run a trial and return the exit code.
+
+    `costs` come from the running node. If they are None, `run_node` runs a node until the trial is over.
+    """
     dollars = dollars or TRIAL_DOLLARS
     if costs is None:
         preview = preview_stopped_node(load, dollars, is_trial=True)
@@ -54,28 +58,29 @@ def run_trial(
     plan_values = settings.rental.mentioned
     request = BudgetChangeRequest(**plan_values, allow_dollars=dollars, request_id=uuid.uuid4().hex, trial=True)
     if costs is None:
-        final_costs = _run_with_new_node(preview.loaded, request, as_json=as_json)
+        run_node(preview.loaded, as_json=as_json, trial=request)
+        final_costs = _read_stored_result(settings, request)
     else:
         final_costs = _run_at_running_node(target, request)
     _write_report(final_costs, settings, as_json=as_json)
     return 0 if has_trial_passed(final_costs) else 1
 
 
-def _run_with_new_node(loaded: LoadedSettings, request: BudgetChangeRequest, *, as_json: bool) -> CostReport:
-    rent.run_machine_renter_node(loaded, as_json=as_json, trial=request)
-    ledger = read_ledger(NodeFolder(loaded.settings.node.data_dir).rental)
+def _read_stored_result(settings: Settings, request: BudgetChangeRequest) -> CostReport:
+    ledger = read_ledger(NodeFolder(settings.node.data_dir).rental)
     if ledger is None or ledger.allowance is None or ledger.allowance.request_id != request.request_id:
         raise RingriftError("the trial has no result: the node stopped before it began, or another budget replaced it")
     return build_stored_cost_report(ledger)
 
 
 def _run_at_running_node(target: NodeTarget, request: BudgetChangeRequest) -> CostReport:
-    costs = rent.fetch_costs(target, "/admin/budget", "POST", request.model_dump(mode="json", exclude_unset=True))
+    body = request.model_dump(mode="json", exclude_unset=True)
+    costs = parse_response(CostReport, call_node(target, "/admin/budget", "POST", body))
     typer.echo("note: the node finishes the trial even if you leave; `ringrift-p2p rent --end-all` stops it", err=True)
     progress = ProofProgress(partial(typer.echo, err=True))
     while not is_trial_over(costs):
-        time.sleep(rent.POLL_S)
-        costs = rent.fetch_costs(target)
+        time.sleep(POLL_S)
+        costs = parse_response(CostReport, call_node(target, "/costs"))
         if not costs.is_trial:
             raise RingriftError("the trial has no result: another budget or plan replaced it, and renting continues")
         progress.show_changes(costs)

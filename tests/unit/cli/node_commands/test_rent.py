@@ -5,18 +5,21 @@ import json
 import socket
 import time
 from contextlib import nullcontext
+from unittest.mock import Mock
 
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from managers.rental.cost_report import apply_budget_request
+from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request, build_stored_cost_report
 from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
 from managers.rental.proof.records import Proof, ProofStep, passed
 from managers.rental.provider import ProviderError
 from p2p.cli.node import main
+from p2p.cli.node_commands import rent_trial
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.loading import load_settings
+from ringrift_core.errors import RingriftError
 from tests.clouds.account import Account
 from tests.clouds.market import Host, Market
 from tests.clouds.provider_server import KEY
@@ -159,3 +162,16 @@ def test_a_trial_writes_a_report_without_secrets(rent, monkeypatch, cause, code)
     report = (rent.data_dir / "rental-trial.txt").read_text()
     assert "result: the reason" in report
     assert "join passed: with *** and rr1.***\n  gpu did not finish" in report
+
+
+def test_a_trial_at_a_running_node_is_followed_until_it_ends(monkeypatch):
+    request = BudgetChangeRequest(allow_dollars=3, request_id="1", trial=True)
+    running = apply_budget_request(LedgerHarness().ledger, request, 1.0)
+    finished = running.with_end(RentalEndCause.TRIAL_FINISHED, "passed", 2.0)
+    ledgers = (running, running, finished, running, running.with_renting_resumed())
+    call_node = Mock(side_effect=[build_stored_cost_report(ledger).model_dump_json().encode() for ledger in ledgers])
+    monkeypatch.setattr(rent_trial, "call_node", call_node)
+    monkeypatch.setattr(rent_trial, "POLL_S", 0)
+    assert rent_trial._run_at_running_node(None, request).end == finished.end
+    with pytest.raises(RingriftError, match="renting continues"):
+        rent_trial._run_at_running_node(None, request)
