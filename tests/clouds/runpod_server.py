@@ -14,7 +14,7 @@ from tests.clouds.provider_server import KEY, Handler, ProviderServer, doors, or
 FIELDS = {
     "name", "image", "gpu", "cloud", "dataCenterIds", "disk", "ports", "env", "args", "startSsh", "stopAt",
 }  # fmt: skip
-GPU_FIELDS = {"id", "count", "minCudaVersion", "minRamPerGpu"}
+GPU_FIELDS = {"id", "count", "minCudaVersion", "minRamPerGpu", "minVcpuCountPerGpu"}
 REFUSALS = {  # status, title
     CallFault.BUSY: (429, "Too many requests"),
     CallFault.BROKEN: (500, "Internal error"),
@@ -92,6 +92,8 @@ class RunpodServer(ProviderServer):
         for place in form.get("dataCenterIds", []):
             host, gpu = self.market.hosts.get(place), form["gpu"]
             if host is not None and host.hardware.memory_gb < gpu.get("minRamPerGpu", 0) * gpu["count"]:
+                continue
+            if host is not None and host.cores < gpu.get("minVcpuCountPerGpu", 0) * gpu["count"]:
                 continue
             rented = self.market.rent(place, order)
             rented.stop_at = until.timestamp()

@@ -44,7 +44,7 @@ FIRST_S = 3600.0  # a new machine stops after this time, unless that is postpone
 DISK_DOLLARS = 0.10 / 730  # price per GB and hour; the volume of a stopped machine costs twice as much
 START = "RENTAL_START"  # variable with the start script: quotes in it would not survive the provider's one line
 COMMAND = f"sh -c 'echo ${START} | base64 -d > /tmp/start.sh; exec sh /tmp/start.sh'"
-CORES_EACH = 4  # assumed cores per GPU, since the catalog has no figure
+CORES_EACH = 4  # the catalog has no figure, so an order demands at least this many cores per GPU
 UNSUPPORTED = re.compile(r"\b(AMD|[GQ]?[VP]100S?|[KMP]\d{1,4}|GTX (9|10)\d\d|TITAN (V|Xp?))\b", re.IGNORECASE)
 DETAILS_MAX = 10  # machines that one listing queries; the others count as starting until a later one
 PLENTIFUL = frozenset({"MEDIUM", "HIGH"})  # availabilities at which an offer is ordered repeatedly
@@ -232,7 +232,7 @@ def _parse_offers(gpu: _GpuType, cloud: str, search: provider.OfferSearchCriteri
             offer_id=f"{cloud}/{center.id}/{gpu.id}",
             gpu=gpu.name or gpu.id,
             gpus=search.gpus,
-            cores=CORES_EACH * search.gpus,
+            cores=max(CORES_EACH * search.gpus, search.cores_min),
             spot=False,
             dollars_per_hour=dollars,
             host=f"{center.id or cloud} {gpu.id}",
@@ -258,6 +258,7 @@ def _build_order_body(offer: MachineOffer, order: MachineLaunchSpec, until: floa
             "count": offer.gpus,
             "minCudaVersion": f"{CUDA_MIN:.1f}",
             "minRamPerGpu": provider.MEMORY_GB_PER_GPU,
+            "minVcpuCountPerGpu": offer.cores // offer.gpus,
         },
         "cloud": cloud,
         **({"dataCenterIds": [center]} if center else {}),

@@ -125,7 +125,7 @@ def test_an_order_has_its_script_an_end_and_no_volume():
     assert body == {
         "name": "rr-1",
         "image": "image",
-        "gpu": {"id": GPU, "count": 2, "minCudaVersion": "13.0", "minRamPerGpu": 8},
+        "gpu": {"id": GPU, "count": 2, "minCudaVersion": "13.0", "minRamPerGpu": 8, "minVcpuCountPerGpu": 4},
         "cloud": "SECURE",
         "dataCenterIds": ["EU-RO-1"],
         "disk": 30,
