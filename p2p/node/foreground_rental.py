@@ -24,6 +24,7 @@ from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.errors import RingriftError
 
 REPORT_S = 5.0  # time between two checks whether renting has ended
+REASON_CHARS_MAX = 200  # displays shorten long lines, and the amounts after the reason must still fit
 LEAVING_POLL_S = 1.0
 DESTROY_NOW_S = 30.0  # how long the node still runs after a second signal, at most
 
@@ -104,8 +105,8 @@ def _describe_end(costs: CostReport) -> str | None:
         return f"releasing the rented machines: {one_line(reason)}"
     spent_before = 0.0 if costs.allowance is None else costs.allowance.spent_before
     return (
-        f"renting has ended: {one_line(reason)}; no machines are left, {costs.dollars - spent_before:.2f} dollars "
-        f"were spent and {costs.unspent_dollars:.2f} are unspent"
+        f"renting has ended: {one_line(reason, REASON_CHARS_MAX)}; no machines are left, "
+        f"{costs.dollars - spent_before:.2f} dollars were spent and {costs.unspent_dollars:.2f} are unspent"
     )
 
 

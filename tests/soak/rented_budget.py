@@ -131,7 +131,7 @@ async def crashes(run: Run) -> None:
     run.shorten_runs()
     run.start()
     await run.expect_cheap_end(RentalEndCause.PROOF_FAILED, "did not finish a training run")
-    assert crashing_trainer_node.ERROR in run.ledger.end.reason, "the reason lacks the job's error"
+    assert crashing_trainer_node.ERROR in run.output.rpartition("renting has ended: ")[2], "the error is not shown"
 
 
 async def trial(run: Run) -> None:

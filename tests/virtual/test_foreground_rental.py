@@ -8,6 +8,7 @@ import pytest
 
 from managers.rental.cost_report import BudgetChangeRequest
 from managers.rental.ledger import RentalEndCause, RentalPhase
+from managers.state.printable_line import one_line
 from p2p.node.display import NullDisplay
 from p2p.node.foreground_rental import accompany_rental, accompany_trial
 from tests.support.virtual.rental import API_KEY, open_market
@@ -22,7 +23,7 @@ class Owner(NullDisplay):
         self.output = ""
 
     def show_message(self, text):
-        self.output += f"{text}\n"
+        self.output += f"{one_line(text)}\n"  # as the real displays do
 
     @property
     def ledger(self):
@@ -91,7 +92,8 @@ def test_ctrl_c_waits_for_the_handover_unless_it_is_pressed_again(cluster, owner
 
 
 def test_an_end_is_reported_once_and_outlasts_a_restart(cluster, owner):
-    cluster.nodes["a"].renting.renter.ledger = owner.ledger.with_end(RentalEndCause.NO_GAINS, "no gains", time.time())
+    reason = "no gains" + 100 * " at all"
+    cluster.nodes["a"].renting.renter.ledger = owner.ledger.with_end(RentalEndCause.NO_GAINS, reason, time.time())
     cluster.wait(lambda: "are unspent" in owner.output)
     cluster.stop("a")
     owner.rent()

@@ -4,6 +4,7 @@ The training run and the gauntlet are the cluster's ordinary jobs, of any game, 
 host does not fail a proof: its machine is replaced, up to MACHINE_FAILURES_MAX.
 """
 
+import re
 from collections.abc import Collection, Sequence
 
 from managers.rental.cluster_view import ClusterView
@@ -26,6 +27,7 @@ from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 # A step fails once this many machines have failed it. Hosts that never start are common, so joining gets two rounds.
 MACHINE_FAILURES_MAX = {ProofStep.JOIN: 2 * PROOF_MACHINES, ProofStep.GPU: 3, ProofStep.SHUTDOWN: 2}
+TRACEBACK_FRAMES = re.compile(r"Traceback \(most recent call last\):.*\s(?=[\w.]+(?:Error|Exception): )", re.DOTALL)
 POLL_GAP_MAX_S = 60.0  # a longer gap between polls means that the renter slept or was stopped, and does not count
 
 
@@ -140,19 +142,24 @@ def _evaluate_jobs(
     rented_jobs = [job for job in jobs if job.node in rented_nodes]
     for job in rented_jobs:
         if job.status is JobStatus.SUCCEEDED:
-            return passed(step, f"{job.id} ({job.game}) finished on {job.node}")
+            return passed(step, f"{job.id} finished on {job.node}")
     if any(job.status in ASSIGNED and not job.attempts for job in rented_jobs):
         return None  # it may succeed although the job of another game has failed
 
     for job in jobs:
         if job.status is JobStatus.FAILED and (job.ended_at or 0.0) >= first_joined_at:
-            return failed(step, f"{job.id} ({job.game}) failed on {job.node}: {describe_job_end_reason(job)}")
+            return failed(step, f"{job.id} failed on {job.node}: {_describe_error(job)}")
 
     # The dispatcher offers these jobs to rented machines first, so a first attempt elsewhere means that none could.
     for job in jobs:
         if job.status is JobStatus.SUCCEEDED and not job.attempts and job.queued_at >= first_joined_at:
-            return skipped(step, f"{job.id} ({job.game}) finished on {job.node}, as no rented machine could take it")
+            return skipped(step, f"{job.id} finished on {job.node}, as no rented machine could take it")
     return None
+
+
+def _describe_error(job: Job) -> str:
+    """Return a job's error without the frames of a traceback, which would fill a one-line message."""
+    return TRACEBACK_FRAMES.sub("", describe_job_end_reason(job))
 
 
 def _find_repeated_failure(step: ProofStep, proof: Proof) -> StepResult | None:

@@ -21,6 +21,7 @@ from tests.support.builders.cluster_state import GAME, training
 from tests.support.system.virtual_time import run_virtual
 
 MACHINES = 5
+CRASH = 'Traceback (most recent call last): File "job.py", line 1 raise OSError(text) OSError: it crashed'
 TASKS = {"training": training(), "gauntlet": GauntletTask.model_construct(game=GAME)}
 
 
@@ -75,7 +76,7 @@ class Rehearsal(OfflineClusterStub):
     def view(self):
         nodes = dict.fromkeys(self._running_machines(), RentedNodeActivity(is_heard=True, games=int(self.now)))
         node = self.job_node or next(iter(nodes), None)
-        fields = {"node": node, "queued_at": self.now, "ended_at": self.now, "reason": "it crashed"}
+        fields = {"node": node, "queued_at": self.now, "ended_at": self.now, "reason": CRASH}
         jobs = tuple(
             Job.model_construct(id=f"{kind}-1", task=TASKS[kind], status=status, **fields)
             for kind, statuses in self.job_statuses.items()
@@ -173,7 +174,9 @@ def test_gpus_that_differ_from_the_cpu_end_the_rental():
 
 
 @pytest.mark.parametrize("kind", TASKS)
-@pytest.mark.parametrize(("status", "text"), [(JobStatus.FAILED, "it crashed"), (JobStatus.RUNNING, "60 minutes")])
+@pytest.mark.parametrize(
+    ("status", "text"), [(JobStatus.FAILED, ": OSError: it crashed"), (JobStatus.RUNNING, "60 minutes")]
+)
 def test_a_job_that_fails_or_hangs_ends_the_rental_at_all_providers(kind, status, text):
     cluster = Rehearsal(("vast", "runpod"))
     cluster.job_statuses[kind] = [status]
