@@ -26,6 +26,7 @@ class GameProgress:
     """Whether a game is getting stronger. Times are unix seconds, and 0 if there is no such event."""
 
     gained_at: float = 0.0  # the latest promotion of a net trained here whose gain is confirmed
+    next_promoted_at: float = 0.0  # the first promotion by the gate after that gain
     stalled_since: float = 0.0  # the nets since then have failed enough tests for a pause
     failed_at: float = 0.0  # the latest failure of a kind of job that keeps failing
     failure: str = ""  # which jobs those are, and their error

@@ -16,8 +16,9 @@ MACHINES_PER_GAME = 16  # about as many as one training GPU can use at 64 simula
 STAKE_DOLLARS = 8.0
 STAKE_BUDGET_SHARE = 0.04
 STAKE_SPENT_SHARE = 0.25
-GROWTH_RUNWAY_S = 1500.0  # the fleet grows only as far as a whole stake pays for this long
+GROWTH_RUNWAY_S = 1800.0  # the fleet grows only as far as a whole stake pays for this long
 RUNWAY_MIN_S = 600.0  # the rest of the stake must last at least this long, which covers draining
+USUAL_WAIT_S = 900.0  # a wait for the next gain that is no sign of a plateau
 PATIENCE_S = 3 * HOUR_S  # time for a gain however expensive the machines are; one test can take over an hour
 
 
@@ -37,7 +38,8 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
 
     paused_games = tuple(game for game, progress in cluster.progress.items() if _is_paused(progress, tracking))
     tracking = tracking.model_copy(update={"paused_games": paused_games})
-    tracking = _record_new_gains(tracking, ledger, cluster.progress, now)
+    tracking = _renew_stake(tracking, ledger, cluster.progress, now)
+    tracking = _grow_fleet(tracking, ledger, cluster.progress)
     tracking = _shrink_fleet(tracking, ledger, now)
     return _end_if_futile(ledger.model_copy(update={"gains": tracking}), tracking, cluster.progress, now)
 
@@ -65,10 +67,24 @@ def _is_paused(progress: GameProgress, tracking: GainTracking) -> bool:
     return max(progress.stalled_since, progress.failed_at) > tracking.since
 
 
-def _record_new_gains(
-    tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float
-) -> GainTracking:
-    """If a game has gained since the last call, renew the stake and let the fleet grow."""
+def _renew_stake(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float) -> GainTracking:
+    """Let the stake begin at the latest gain, or at the promotion that followed a gain.
+
+    That promotion counts without its rating, or else the fleet would shrink while ratings are being played.
+    """
+    gaining = (progress for progress in games.values() if progress.gained_at > tracking.since)
+    promoted_at = max((max(progress.gained_at, progress.next_promoted_at) for progress in gaining), default=0.0)
+    if not tracking.renewed_at < promoted_at <= now:
+        return tracking
+
+    # Interpolate what had been spent at that time.
+    elapsed_share = (promoted_at - tracking.renewed_at) / (now - tracking.renewed_at)
+    dollars = tracking.renewed_dollars + elapsed_share * (ledger.spent_dollars - tracking.renewed_dollars)
+    return tracking.model_copy(update={"renewed_at": promoted_at, "renewed_dollars": dollars})
+
+
+def _grow_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:
+    """Allow more machines if a game has gained since the last call."""
     new_gains = {
         game: progress.gained_at
         for game, progress in games.items()
@@ -77,17 +93,7 @@ def _record_new_gains(
     if not new_gains:
         return tracking
 
-    # The stake begins at the promotion, because the rating that confirms a gain can take long.
-    renewed_at = min(now, max(tracking.renewed_at, *new_gains.values()))
-    elapsed_share = (renewed_at - tracking.renewed_at) / max(1.0, now - tracking.renewed_at)
-    used_dollars = ledger.spent_dollars - tracking.renewed_dollars
-    renewal = {
-        "gained_at": tracking.gained_at | new_gains,
-        "renewed_at": renewed_at,
-        "renewed_dollars": tracking.renewed_dollars + elapsed_share * used_dollars,
-    }
-    tracking = tracking.model_copy(update=renewal)
-
+    tracking = tracking.model_copy(update={"gained_at": tracking.gained_at | new_gains})
     affordable = _count_affordable(ledger, _stake_dollars(tracking), GROWTH_RUNWAY_S)
     grown = min(FLEET_GROWTH * _count_working(ledger), affordable)
     gaining_games = (tracking.gained_at.keys() & games.keys()) - set(tracking.paused_games)
@@ -96,8 +102,8 @@ def _record_new_gains(
 
 
 def _shrink_fleet(tracking: GainTracking, ledger: Ledger, now: float) -> GainTracking:
-    """Keep the machines that the stake can pay for as long again as the next gain has already taken."""
-    runway_s = max(RUNWAY_MIN_S, now - tracking.renewed_at)
+    """Keep the machines that the stake can pay for as long again as the next gain is overdue."""
+    runway_s = max(RUNWAY_MIN_S, now - tracking.renewed_at - USUAL_WAIT_S)
     affordable = _count_affordable(ledger, _stake_left_dollars(tracking, ledger), runway_s)
     machines = max(PROBES, min(tracking.machines, affordable))
     return tracking.model_copy(update={"machines": machines})

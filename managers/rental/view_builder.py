@@ -95,8 +95,12 @@ def _list_net_sizes(state: ClusterState) -> dict[str, str]:
 def _measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
     learner = state.learner(game)
     gain_times = (gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
+    gained_at = max(gain_times, default=0.0)
+    later_times = (reign.at for reign in learner.reigns if reign.kind == "gate" and reign.at > gained_at)
     stalled_since = find_stall_time(learner, can_grow=next_size(state, game, settings) is not None)
-    progress = GameProgress(gained_at=max(gain_times, default=0.0), stalled_since=stalled_since or 0.0)
+    progress = GameProgress(
+        gained_at=gained_at, next_promoted_at=min(later_times, default=0.0), stalled_since=stalled_since or 0.0
+    )
 
     for kind in ("training", "gauntlet", "selfplay"):
         streak = failure_streak(state, game, kind)

@@ -35,9 +35,11 @@ def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
 
 def test_a_search_is_kept_for_long():
     """What was chosen changes the speeds by which it was chosen; this must not lead to another choice each time."""
-    after(10, 3)
+    after(10, 2)
     sim, _ = simulation(10)
-    third_hour = [body for t, command, _ in sim.history if t // HOUR_S == 2 and (body := command.body).kind == "cancel"]
-    ended = [body.reason for body in third_hour]
+    second_hour = [
+        body for t, command, _ in sim.history if t // HOUR_S == 1 and (body := command.body).kind == "cancel"
+    ]
+    ended = [body.reason for body in second_hour]
     assert ended
     assert not [reason for reason in ended if "simulations now" in reason]

@@ -67,6 +67,16 @@ def test_without_gains_the_fleet_shrinks_and_then_renting_ends():
     assert rental.ledger.end.cause is RentalEndCause.NO_GAINS
 
 
+@pytest.mark.parametrize("has_gained", [True, False])
+def test_an_unrated_promotion_renews_the_stake_only_after_a_gain(has_gained):
+    rental = TrackedRental()
+    gained_at = rental.now if has_gained else 0.0
+    rental.poll(2 * HOUR, dollars=7)
+    rental.report(GAMES[0], gained_at=gained_at, next_promoted_at=rental.now)
+    rental.poll(2 * HOUR, dollars=2)
+    assert (rental.ledger.end is None) == has_gained
+
+
 def test_the_setting_turns_the_rules_off():
     rental = TrackedRental(10)
     rental.report(GAMES[0], stalled_since=rental.now)

@@ -1,0 +1,34 @@
+"""Short nights with one game: renting follows gains, and ends early without them."""
+
+from managers.rental.ledger import RentalEndCause
+from tests.sim.budget_nights import list_gain_figures, run_night
+from tests.sim.cluster.fake_node import FakeNode
+from tests.sim.night import Scenario, simulate
+
+
+def test_a_night_without_gains_tries_a_larger_net_on_two_machines_and_ends():
+    night = run_night("flat", 50, games=1)
+    state = night.fleet.sim.state
+    assert night.fleet.renter.ledger.end.cause is RentalEndCause.NO_GAINS
+    assert state.rental_paused_games == ("hex8_2p",)
+    assert len({net.arch for net in state.learner("hex8_2p").nets.values()}) > 1
+    assert max(rented for _, rented, _, _ in night.polls) == 2
+    assert all(figure.is_met for figure in list_gain_figures(night))
+
+
+def test_a_fleet_grows_with_gains_and_is_released_when_training_begins_to_crash(monkeypatch):
+    finish = FakeNode._done
+
+    def finish_or_crash(node, attempt):
+        if attempt.job.kind == "training" and node.sim.t > 1800:
+            node._failed(attempt, "it crashed")
+        else:
+            finish(node, attempt)
+
+    monkeypatch.setattr(FakeNode, "_done", finish_or_crash)
+    night = simulate(Scenario(machines=0, budget=50))
+    end = night.fleet.renter.ledger.end
+    assert max(rented for _, rented, _, _ in night.polls) > 2
+    assert end.cause is RentalEndCause.LEARNING_BROKEN
+    assert "it crashed" in end.reason
+    assert night.fleet.bill() < 10
