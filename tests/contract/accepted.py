@@ -179,6 +179,7 @@ DELIBERATE = {
         "Secrets in node.conf apply without systemd. `rent FILE` addresses the node in the file's data folder.",
         "YAML numbers are decimal. Unknown names are errors in settings and hosts files without several old names.",
         "Nets grow by a rule. Nodes run no contests or rival jobs, and a job spec with `rival` cannot have `group`.",
+        "Renting follows measured gains and ends without them. `elo_per_dollar` counts only Elo above free nets.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
         "Without --game, `promote` uses the cluster's game; it asks for one if there are several and none is hex8_2p.",
