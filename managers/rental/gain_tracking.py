@@ -19,6 +19,7 @@ STAKE_SPENT_SHARE = 0.25
 GROWTH_RUNWAY_S = 1800.0  # the fleet grows only as far as a whole stake pays for this long
 RUNWAY_MIN_S = 600.0  # the rest of the stake must last at least this long, which covers draining
 USUAL_WAIT_S = 900.0  # a wait for the next gain that is no sign of a plateau
+LATE_GROWTH_RUNWAY_S = 2 * HOUR_S  # replaces GROWTH_RUNWAY_S after a longer wait
 PATIENCE_S = 3 * HOUR_S  # time for a gain however expensive the machines are; one test can take over an hour
 
 
@@ -103,8 +104,13 @@ def _grow_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, Game
 
 def _shrink_fleet(tracking: GainTracking, ledger: Ledger, now: float) -> GainTracking:
     """Keep the machines that the stake can pay for as long again as the next gain is overdue."""
-    runway_s = max(RUNWAY_MIN_S, now - tracking.renewed_at - USUAL_WAIT_S)
-    affordable = _count_affordable(ledger, _stake_left_dollars(tracking, ledger), runway_s)
+    overdue_s = now - tracking.renewed_at - USUAL_WAIT_S
+    left_dollars = _stake_left_dollars(tracking, ledger)
+    affordable = _count_affordable(ledger, left_dollars, max(RUNWAY_MIN_S, overdue_s))
+    if overdue_s > 0:
+        # Do not pay for the start of machines that would soon be released again.
+        worth_starting = _count_affordable(ledger, left_dollars, LATE_GROWTH_RUNWAY_S)
+        affordable = min(affordable, max(len(ledger.rentals), worth_starting))
     machines = max(PROBES, min(tracking.machines, affordable))
     return tracking.model_copy(update={"machines": machines})
 

@@ -5,6 +5,8 @@ from tests.sim.budget_nights import list_gain_figures, run_night
 from tests.sim.cluster.fake_node import FakeNode
 from tests.sim.night import Scenario, simulate
 
+FIRST_NODES = 4  # the owner, two machines, and the replacement of the one that shuts itself down
+
 
 def test_a_night_without_gains_tries_a_larger_net_on_two_machines_and_ends():
     night = run_night("flat", 50, games=1)
@@ -20,15 +22,15 @@ def test_a_fleet_grows_with_gains_and_is_released_when_training_begins_to_crash(
     finish = FakeNode._done
 
     def finish_or_crash(node, attempt):
-        if attempt.job.kind == "training" and node.sim.t > 1800:
+        if attempt.job.kind == "training" and len(node.sim.nodes) > FIRST_NODES:
             node._failed(attempt, "it crashed")
         else:
             finish(node, attempt)
 
     monkeypatch.setattr(FakeNode, "_done", finish_or_crash)
-    night = simulate(Scenario(machines=0, budget=50))
+    night = simulate(Scenario(machines=0, hours=3, budget=50))
     end = night.fleet.renter.ledger.end
-    assert max(rented for _, rented, _, _ in night.polls) > 2
+    assert max(rented for _, rented, _, _ in night.polls) > 2, night.fleet.renter.waits
     assert end.cause is RentalEndCause.LEARNING_BROKEN
     assert "it crashed" in end.reason
     assert night.fleet.bill() < 10

@@ -1,6 +1,7 @@
 """The loop sets itself, from a laptop to a thousand GPUs: nets keep coming, and every sample is learned from."""
 
 from functools import cache
+from itertools import groupby
 
 import pytest
 
@@ -43,4 +44,5 @@ def test_a_search_is_kept_for_long():
     ]
     ended = [body.reason for body in second_hour]
     assert ended
-    assert not [reason for reason in ended if "simulations now" in reason]
+    depths = [reason for reason, _ in groupby(reason for reason in ended if "simulations now" in reason)]
+    assert len(depths) == len(set(depths)), "a net that grows changes the depth, but not back and forth"

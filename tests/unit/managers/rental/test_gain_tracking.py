@@ -57,6 +57,14 @@ def test_only_a_gain_of_this_rental_lets_the_fleet_grow(age_s, useful):
     assert count_useful_machines(rental.ledger, rental.view) == useful
 
 
+@pytest.mark.parametrize(("age_s", "useful"), [(60, 16), (1200, 8)])
+def test_fewer_machines_are_ordered_once_the_next_gain_is_overdue(age_s, useful):
+    rental = TrackedRental(4)
+    rental.report(GAMES[0], gained_at=rental.now)
+    rental.poll(age_s)
+    assert count_useful_machines(rental.ledger, rental.view) == useful
+
+
 def test_without_gains_the_fleet_shrinks_and_then_renting_ends():
     rental = TrackedRental(10)
     rental.poll(600, dollars=1)
