@@ -41,6 +41,9 @@ class OfflineClusterStub:
     async def resume(self, node: str) -> None:
         """Do nothing."""
 
+    async def pause_games(self, games: tuple[str, ...]) -> None:
+        """Do nothing, since no games are played."""
+
     async def remove_node(self, node: str) -> None:
         """Do nothing: the cluster forgets it when it runs again."""
 
