@@ -121,6 +121,7 @@ def test_every_module_is_used():
         "p2p.backup.__main__",
         "p2p.consensus.__main__",
         "p2p.doctor.__main__",
+        "p2p.doctor.gpu.all_reduce",
         "p2p.doctor.gpu.bare_net",
         "p2p.doctor.gpu.rental_check",
         "p2p.local_cluster.tether",
