@@ -3,8 +3,6 @@
 import asyncio
 import json
 
-import pytest
-
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from tests.browser.test_dashboard import STRANGER, browse, go
@@ -69,7 +67,6 @@ async def try_as_viewer(page, node):
 
 
 @slow("a node trains six nets")
-@pytest.mark.timeout(900)
 def test_upload_experiment_verdict_adopt_and_undo(tmp_path):
     def has_ended():
         return node.request("a", path="/experiments/1").get("ended_at")

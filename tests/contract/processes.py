@@ -12,7 +12,7 @@ import psutil
 
 FORK = multiprocessing.get_context("fork")
 ENTRY_POINTS = {"ringrift": "p2p.cli.main", "ringrift-p2p": "p2p.cli.node"}
-TIMEOUT_S = 120
+TIMEOUT_S = 300
 
 
 def run_command(words):

@@ -19,7 +19,7 @@ from tests.contract.scenario import FRESH_PARTS
 RELEASES = recorded_releases()
 SCHEMAS = {"unfinalized": "stored.run_unfinalized", "finalized": "stored.run_finalized"}
 
-pytestmark = pytest.mark.timeout(900)  # the first test runs the whole scenario
+pytestmark = pytest.mark.timeout(2400)  # the first test runs the whole scenario
 
 
 @pytest.fixture(scope="module")

@@ -170,9 +170,9 @@ class User:
 
 def poll(action, is_done=bool):
     """The first result that is done, or the last one before the time limit."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not is_done(result := action()) and time.monotonic() < deadline:
-        time.sleep(0.05)
+    began = time.monotonic()
+    while not is_done(result := action()) and (waited_s := time.monotonic() - began) < TIMEOUT_S:
+        time.sleep(0.05 + waited_s / 10)  # frequent requests would starve the node's children, which are niced
     return result
 
 

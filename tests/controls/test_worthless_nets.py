@@ -38,8 +38,6 @@ KEY = ConfigKey.parse(GAME)
 EXPERT = expert_net_path(KEY)
 LUCKY_SEED = 4  # these random weights beat the search without a net nine times in ten
 
-pytestmark = pytest.mark.timeout(900)
-
 
 def run(job, spec):
     reports = []

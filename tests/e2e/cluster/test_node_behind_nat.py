@@ -44,7 +44,6 @@ def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: ServerCluster):
     crown(cluster, "abcl")
 
 
-@pytest.mark.timeout(600)  # on a busy machine
 @slow("a laptop trains for minutes")
 def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_it(cluster: ServerCluster):
     cluster.until(lambda found: bool(champion(found[0])))

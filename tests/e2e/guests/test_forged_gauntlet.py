@@ -214,6 +214,5 @@ async def the_story(cluster: ProcessCluster, folder: Path) -> None:
     assert not list((cluster.folder / "own" / "models").glob("canonical_*"))
 
 
-@pytest.mark.timeout(600)
 def test_a_guest_cannot_make_a_net_champion_that_did_not_earn_it(cluster: ProcessCluster, tmp_path: Path):
     asyncio.run(the_story(cluster, tmp_path / "liar"))

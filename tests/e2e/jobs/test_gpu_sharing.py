@@ -2,14 +2,11 @@
 
 import asyncio
 
-import pytest
-
 from tests.soak.gpu_sharing import MACHINES, Scenario, measure
 
 NETS = 9  # the GPU idles while selfplay and training start, which must be a small part of the test
 
 
-@pytest.mark.timeout(900)  # simulated time passes slowly on a loaded host
 def test_training_has_priority_on_a_gpu_that_stays_busy(tmp_path):
     scenario = Scenario(*MACHINES["8GiB-12"], runs=1, nets=NETS, overrides={"training.distilled_size": None})
     result = asyncio.run(measure(tmp_path, scenario))

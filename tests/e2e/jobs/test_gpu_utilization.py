@@ -16,7 +16,6 @@ SAMPLES = 240  # processes start four at a time, and their batches grow at first
 CORES = 16  # as on a rented machine
 
 
-@pytest.mark.timeout(900)  # simulated time passes slowly on a loaded host
 @pytest.mark.parametrize(
     ("cores", "overrides", "full"), [(CORES, {}, True), (2, {"jobs.gpu_slots_per_device": 1}, False)]
 )

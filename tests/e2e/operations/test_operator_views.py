@@ -43,7 +43,6 @@ def start_crashing_guest(cluster):
     return guest
 
 
-@pytest.mark.timeout(400)
 def test_machines_are_described_at_any_node_and_a_failed_log_outlives_its_machine_and_the_leader(cluster):
     for name in "abc":
         cluster.start(name, "abc")

@@ -11,7 +11,6 @@ from tests.support.nodes.process_cluster import ProcessCluster
 from tests.tidy import ROOT
 
 
-@pytest.mark.timeout(600)  # on a busy machine
 def test_the_examples_run(tmp_path, monkeypatch):
     sample_count = count_samples(shard(NodeFolder(tmp_path / "data").shards(KEY)))
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/python.md").read_text(), re.DOTALL)

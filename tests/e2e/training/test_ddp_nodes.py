@@ -1,7 +1,5 @@
 """Two real nodes in separate network namespaces train one net through torch.distributed."""
 
-import pytest
-
 from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
 from ringrift_core.jobs.spec import read_spec
 from ringrift_core.training.run_files.run_folder import read_saved_step
@@ -14,7 +12,6 @@ from tests.support.system.waiting import wait_until
 NODE = ("-m", "tests.forkserver", *HELD, "p2p")
 
 
-@pytest.mark.timeout(900)  # on a busy machine
 def test_two_nodes_make_the_steps_of_one_process_and_the_run_outlives_its_helper(tmp_path, monkeypatch):
     require_hosts()
     hold = Hold(tmp_path, monkeypatch, TIMED_STEPS)

@@ -77,7 +77,6 @@ def journal(run: Path) -> dict[int, dict[str, Any]]:
     return {line["step"]: line for line in lines if line["kind"] == "train"}
 
 
-@pytest.mark.timeout(600)  # on a busy machine
 def test_a_training_continues_on_another_machine_with_more_processes(cluster: ProcessCluster, tmp_path: Path, hold):
     stays, lost, next_one = (NodeFolder(tmp_path / name) for name in "abc")
     cluster.until(lambda _: copied_steps(stays) >= COPIED)

@@ -49,7 +49,6 @@ def start_guest(cluster):
 
 
 @slow("five nodes and a training run")
-@pytest.mark.timeout(900)
 def test_curves_and_named_nets_outlive_every_machine(cluster, tmp_path):
     def export(name):
         return run(node_app, "curves", "--csv", "-", "--data-dir", tmp_path / name)

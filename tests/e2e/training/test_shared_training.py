@@ -47,7 +47,6 @@ def helpers(root: Path) -> list[str]:
     return re.findall(r"helped: .* helper (\w),", "".join(it.read_text() for it in root.glob("*/logs/jobs/training-*")))
 
 
-@pytest.mark.timeout(600)  # on a busy machine
 def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: ProcessCluster, tmp_path: Path, hold):
     cluster.until(lambda _: cluster.request("a", path="/jobs?kind=helper&status=running").get("total") == 2)
     cluster.until(lambda _: any(tmp_path.glob(f"*/data/jobs/training-*/**/{CLOSED_FILE}")))

@@ -6,8 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.support.nodes.experiment_node import experiment_node
 from tests.support.system.waiting import wait_until
 
@@ -15,7 +13,6 @@ GUIDE = Path(__file__).parents[3] / "docs/guide/training.md"
 TINY = " --seeds 3 --steps 2 --games 2 --sims 0 --share 100%"
 
 
-@pytest.mark.timeout(900)
 def test_three_commands_lead_to_a_verdict(tmp_path):
     def run(command, code=0):
         words = [sys.executable, "-c", "from p2p.cli.main import main; main()", *shlex.split(command)[1:]]

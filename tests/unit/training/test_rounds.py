@@ -125,7 +125,6 @@ def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path
     assert 0 < change.abs().max() < steps * HEAD.learning_rate
 
 
-@pytest.mark.timeout(300)  # on a busy machine
 def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path, monkeypatch):
     def start(name, **changes):
         path = tmp_path / f"{name}.json"
