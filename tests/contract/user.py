@@ -29,6 +29,7 @@ from pydantic_core import to_jsonable_python
 from tests.contract.observation import field_types, select
 from tests.contract.processes import TIMEOUT_S, Child, run_command
 from tests.contract.releases import parse_version
+from tests.support.system.waiting import poll_interval
 
 ADMIN_TOKEN, CLUSTER_TOKEN = "admin-token-0123456789", "cluster-token-0123456789"
 TOKENS = {"RINGRIFT_ADMIN_TOKEN": ADMIN_TOKEN, "RINGRIFT_CLUSTER_AUTH_TOKEN": CLUSTER_TOKEN}
@@ -172,7 +173,7 @@ def poll(action, is_done=bool):
     """The first result that is done, or the last one before the time limit."""
     began = time.monotonic()
     while not is_done(result := action()) and (waited_s := time.monotonic() - began) < TIMEOUT_S:
-        time.sleep(0.05 + waited_s / 10)  # frequent requests would starve the node's children, which are niced
+        time.sleep(poll_interval(waited_s))  # frequent requests would starve the node's children, which are niced
     return result
 
 
