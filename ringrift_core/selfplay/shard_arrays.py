@@ -264,10 +264,13 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
         ("a game's winner is not one of its players", ((winners >= 1) & (winners <= seats)).all()),
         ("a rank is not between 1 and the number of players", ((ranks >= 1) & (ranks <= seats)).all()),
         ("a game ended for an unknown reason", ((reasons >= 1) & (reasons < len(END_REASONS))).all()),
-        ("the largest entry of each policy target must be 255", _is_policy_max_scaled(columns)),
     ):
         if not is_valid:
             raise StorageError(f"invalid shard: {problem}")
+
+    # This check comes last because it indexes with the lengths of the targets.
+    if not _is_policy_max_scaled(columns):
+        raise StorageError("invalid shard: the largest entry of each policy target must be 255")
 
 
 def _is_policy_max_scaled(columns: ShardColumns) -> bool:

@@ -188,6 +188,7 @@ def put(array: np.ndarray, value: float) -> np.ndarray:
         ("counts", 3, "do not add up"),
         ("flags", 8, "an unknown flag"),
         ("policy_counts", 1, "fewer than two entries"),
+        ("policy_counts", 0, "fewer than two entries"),
         ("root_values", np.nan, "not a probability"),
         ("root_values", -0.1, "not a probability"),
         ("root_values", np.inf, "not a probability"),
