@@ -23,13 +23,13 @@ NO_COUNTS = (0, 0)
 ALARM = 2.5  # log likelihood ratio at which a CUSUM chart calls for a larger sample
 
 Count = Annotated[int, Field(ge=0, lt=1 << 53)]
-# The numbers of positions at which the shard was nearer to the reference search than the control was, and farther from
-# it. Ties count as neither.
+# Two counts of positions: those at which the shard was nearer to the reference search than the control search was, and
+# those at which it was farther. Ties count as neither.
 NearerFarther = tuple[Count, Count]
 
 
 class AuditCounts(BaseModel):
-    """Compares what shards recorded with second searches: which is farther from the first searches."""
+    """Counts how often a shard's records were nearer to or farther from the reference search than the control was."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -74,10 +74,11 @@ class LowCoverageDetector:
 
 @dataclass(frozen=True, slots=True)
 class CheatingTest:
-    """A sequential test of a player.
+    """A sequential test of whether a player's shards come from the net that they name.
 
-    Each run has a false alarm probability below `alpha` if positions are independent and the player
-    is the farther one in at most `honest_share` of those that count. Honest players stay near or below one half.
+    Each run has a false alarm probability below `alpha`, if positions are independent and the shard is farther from the
+    reference than the control in at most `honest_share` of the untied positions. Honest players stay near or below one
+    half.
     """
 
     honest_share: float = 0.65
@@ -112,7 +113,10 @@ class CheatingTest:
 
 @dataclass(frozen=True, slots=True)
 class CusumChart:
-    """Page's CUSUM chart for the same two hypotheses: it forgets honest games, and gives an early warning, no proof."""
+    """Page's CUSUM chart for the hypotheses of CheatingTest.
+
+    Earlier honest games build up no credit, so it warns early. An alarm is not proof of cheating.
+    """
 
     sums: tuple[float, ...] = (0.0, 0.0, 0.0)  # for targets, values and choices
 

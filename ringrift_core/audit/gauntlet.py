@@ -85,7 +85,8 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
 
     expected_opponents = wanted.opponents
     if all(matchup.opponent not in ABLATIONS for matchup in result.rows):
-        # None are stored before finalization. That is no fraud, and afterwards PromotionPolicy refuses such a result.
+        # An upgraded cluster stores no ablations until it is finalized, so their absence is not cheating. After
+        # finalization, PromotionPolicy refuses a first gauntlet without them.
         expected_opponents = [(role, sha256) for role, sha256 in expected_opponents if role not in ABLATIONS]
     if result.verdict is not SprtOutcome.PASSED:  # a gauntlet stops at the first matchup that is not passed
         expected_opponents = expected_opponents[: len(result.rows)]
@@ -152,6 +153,7 @@ def audit_decisions(
     weights = {number: 1 for number, _, _ in blocks if number < len(matches)}
     if has_champion and CHAMPION_MATCHUP in weights:
         weights[CHAMPION_MATCHUP] = CHAMPION_WEIGHT
+
     for number, match in enumerate(matches):
         game_ranges = [
             (first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number
@@ -172,7 +174,8 @@ def audit_decisions(
         audited += counts.decisions
         mismatches += counts.mismatches
 
-    if mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited:  # a slow net may have too few in any one match
+    # Also check the total, because with a slow net each match alone may have too few checked decisions to fail.
+    if mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited:
         raise StorageError(
             f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would "
             "choose"

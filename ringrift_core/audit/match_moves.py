@@ -2,9 +2,9 @@
 
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
 another machine has rounded differently. So a net's decision is a mismatch only if the new search gives it less than
-VISIT_SHARE_MIN of the visits of its best one, and the heuristic's if another scores higher. Random decisions cannot be
-audited. Search version 2 may spend nearly all visits on one of two equal decisions, or on one that it then refutes, so
-there the values count too.
+VISIT_SHARE_MIN of the visits of its best one. The heuristic's decision is a mismatch if another one scores higher.
+Random decisions cannot be audited. Search version 2 may spend nearly all visits on one of two equal decisions, or on
+one that it then refutes, so for that version the values of the decisions are compared too.
 """
 
 import math

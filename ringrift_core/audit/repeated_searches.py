@@ -90,7 +90,7 @@ def audit_by_repeat_search(
         values=_count_nearer_farther(
             _l1_distance(samples.values, reference.values), _l1_distance(control.values, reference.values), ROUNDING
         ),
-        # The likelier the reference finds a move, the nearer it is.
+        # Use negated probabilities as distances: a move is nearer if the reference gives it a higher probability.
         choices=_count_nearer_farther(
             -reference.move_probability(shard_moves), -reference.move_probability(control_moves)
         ),
@@ -156,6 +156,7 @@ class _RepeatSearchResults:
             batch = GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states)
             roots = override_with_wins(roots, batch, slots)
 
+        # Round the policy targets as a shard does, so that they are comparable with the stored ones.
         packed = np.concatenate([quantize_policy(roots.target[start:end]) for start, end in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
         policy = dequantize_policy(packed, samples.offsets)

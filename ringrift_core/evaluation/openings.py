@@ -110,10 +110,10 @@ def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = 
     openings: list[Opening] = []
     seeds = np.random.default_rng(seed).integers(1, 1 << 31, count)
     for first in range(0, count, GAMES_AT_ONCE):
-        part = seeds[first : first + GAMES_AT_ONCE]
-        draws = np.array([np.random.default_rng(game_seed).random(choices) for game_seed in part])
-        batch = GameBatch.start(str(key), len(part))
-        choices_by_game: list[list[int]] = [[] for _ in part]
+        batch_seeds = seeds[first : first + GAMES_AT_ONCE]
+        draws = np.array([np.random.default_rng(game_seed).random(choices) for game_seed in batch_seeds])
+        batch = GameBatch.start(str(key), len(batch_seeds))
+        choices_by_game: list[list[int]] = [[] for _ in batch_seeds]
         for i in range(choices):
             batch.advance()
             rows = np.flatnonzero(~batch.over)

@@ -135,21 +135,21 @@ def run_job(spec: specs.AnySpec, control: JobControl) -> None:
 def ensure_kernels_compiled(kernels: KernelSet, control: JobControl) -> None:
     """Compile the kernels or wait for the process that does, and report how many are ready."""
     if not can_cache() or is_compiled(kernels):
-        ensure_compiled(kernels, write_log_line, control)  # it may have a warning
+        ensure_compiled(kernels, write_log_line, control)  # nothing to wait for, but this may log a warning
         return
-    _, count = compile_progress(kernels)
+    _, kernel_count = compile_progress(kernels)
     reported = None
 
     def report_progress() -> bool:
         nonlocal reported
-        ready, _ = compile_progress(kernels)
-        if ready != reported:
-            reported = ready
-            control.emit({"event": "compiling", "compiled": ready, "kernels": count})
+        ready_count, _ = compile_progress(kernels)
+        if ready_count != reported:
+            reported = ready_count
+            control.emit({"event": "compiling", "compiled": ready_count, "kernels": kernel_count})
         return control()
 
     ensure_compiled(kernels, write_log_line, report_progress)
-    control.emit({"event": "compiling", "compiled": count, "kernels": count})
+    control.emit({"event": "compiling", "compiled": kernel_count, "kernels": kernel_count})
 
 
 def required_kernels(spec: specs.AnySpec) -> KernelSet:

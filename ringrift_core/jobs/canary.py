@@ -30,16 +30,16 @@ def run_canary_matches(spec: CanarySpec, emit: EmitReport, stopped: Callable[[],
     model, opponents = load_canary_agents(spec, key)
     make_writable_folder(spec.out)
     hooks = SeriesHooks(beat=make_raise_if_stopped(DeviceReporter(stopped, emit, [model.evaluator])))
-    blocks: list[dict[str, object]] = []
+    match_reports: list[dict[str, object]] = []
     try:
         for opponent in opponents:
-            blocks.append(play_and_store_match(spec, model, opponent, hooks))
-            emit({"event": "progress", "opponents": len(opponents), "met": len(blocks), **blocks[-1]})
+            match_reports.append(play_and_store_match(spec, model, opponent, hooks))
+            emit({"event": "progress", "opponents": len(opponents), "met": len(match_reports), **match_reports[-1]})
     except JobStopped:
         emit({"event": "stopped"})
         return
     ratings = rate_recent_matches(spec.out, key, search=spec.search)
-    emit({"event": "done", "model": model.identity.sha256, "blocks": blocks, "ratings": ratings})
+    emit({"event": "done", "model": model.identity.sha256, "blocks": match_reports, "ratings": ratings})
 
 
 def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
@@ -57,6 +57,7 @@ def play_and_store_match(spec: CanarySpec, model: Agent, opponent: Agent, hooks:
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
     book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
+    # Mix the opponent's digest into the seeds, so that each opponent gets its own openings.
     salt = int(opponent.identity.sha256, 16) >> (256 - DIGEST_SEED_BITS)
     seed = [spec.seed, spec.number, salt]
     blocks = -(-spec.games // players)  # rounded up

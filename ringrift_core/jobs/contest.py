@@ -1,8 +1,8 @@
 """A training run in which two sizes of net compete (docs/formats/job.md). Only a user's own job spec starts one.
 
-The parent and a larger net are trained on the same batches. The larger one becomes the candidate if it wins
-significantly more than its share of a match in which both have equal time for a decision; else the smaller one does, so
-no step is lost. The larger one begins as the parent, and is kept on this machine until it wins or falls behind.
+The parent and a larger net are trained on the same batches, and then play a match with equal time per decision. The
+larger net becomes the candidate if it is significantly stronger. Otherwise the smaller one does, so the run is never
+wasted. The larger net is grown from the parent, and is kept on this machine until it wins or falls behind the parent.
 """
 
 from collections.abc import Callable, Sequence
@@ -43,25 +43,31 @@ def run_net_size_contest(
     reports = [ContestReportRelay(emit, number) for number in range(2)]
     with join_process_group(spec) as rank:
         if rank.is_main:  # the other ranks wait for it in the first run
-            with suppress(JobStopped):  # that run then stops all ranks together
+            with suppress(JobStopped):  # after a stop request, the training run below stops all ranks together
                 _delete_rival_if_weaker(spec, rival, emit, _lease_renewing_callback(stopped))
+
         train_on_rank(contestant_training_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
-        window = read_window(spec.out / SMALLER / WINDOW_FILE)  # selfplay continues: a new one would have newer games
+        # Reuse the first run's window. Selfplay continues meanwhile, so a new window would have different games.
+        window = read_window(spec.out / SMALLER / WINDOW_FILE)
         train_on_rank(contestant_training_spec(spec, is_larger=True), rank, reports[1], stopped, window)
     if reports[1].stopped or not rank.is_main:
         return
+
     try:
-        is_better = _does_larger_net_win(spec, reports, emit, _lease_renewing_callback(stopped))
+        has_larger_won = _does_larger_net_win(spec, reports, emit, _lease_renewing_callback(stopped))
     except JobStopped:
         emit({"event": "stopped"})
         return
-    chosen = reports[is_better].done_report
+
+    winner_report = reports[has_larger_won].done_report
     if spec.registry is not None:
-        ModelRegistry(spec.registry).register(Path(str(chosen["candidate"])), datetime.now(UTC))
-    emit(chosen)
-    if is_better:  # only now, because a contest that begins again needs the same net
+        ModelRegistry(spec.registry).register(Path(str(winner_report["candidate"])), datetime.now(UTC))
+    emit(winner_report)
+
+    # Change the stored rival only after reporting, because a restarted contest must begin from the same net.
+    if has_larger_won:
         rival.kept.unlink(missing_ok=True)
     else:
         make_folder(rival.kept.parent)
@@ -71,10 +77,10 @@ def run_net_size_contest(
 def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
     """Make a match callback that checks for a stop and renews the run's priority on its GPU."""
     lease = GpuPriorityLease()
-    check = make_raise_if_stopped(stopped)
+    raise_if_stopped = make_raise_if_stopped(stopped)
 
     def beat() -> None:
-        check()
+        raise_if_stopped()
         lease.renew()
 
     return beat
@@ -83,12 +89,12 @@ def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
 def _delete_rival_if_weaker(
     spec: TrainingSpec, rival: LargerRivalNetSpec, emit: EmitReport, beat: Callable[[], None]
 ) -> None:
-    """Delete the stored rival if the parent, which has had all runs since the last contest, is the better start."""
+    """Delete the stored rival if it is weaker than the parent, which has kept training since the last contest."""
     if spec.parent is None or (spec.out / LARGER / RUN_FILE).exists() or not is_net_of_size(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
-    saved, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
-    if is_weaker_at_equal_sims(key, saved, parent, spec.seed, beat):
+    stored_rival, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
+    if is_weaker_at_equal_sims(key, stored_rival, parent, spec.seed, beat):
         rival.kept.unlink()
         emit({"event": "behind"})
 
@@ -119,7 +125,7 @@ def is_net_of_size(path: Path, size: str) -> bool:
 
 
 class ContestReportRelay:
-    """Passes on the reports of one of the two training runs, as parts of a single one; keeps the last one."""
+    """Forwards the reports of one of the two runs as one half of a single run, and holds back its done report."""
 
     def __init__(self, emit: EmitReport, number: int) -> None:
         self.done_report: dict[str, object] = {}

@@ -38,7 +38,7 @@ class DilocoCoordinator:
 
     def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
         """Keep the files of the rounds below `folder`. `report` is called with an event's name and values."""
-        self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
+        self._folder = folder / trainer.net.arch.name  # one folder per net size, since a contest trains two
         self._closed_file = self._folder / diloco_files.CLOSED_FILE
         self._trainer = trainer
         self._rank = rank
@@ -73,32 +73,32 @@ class DilocoCoordinator:
     def _merge_and_advance(self) -> None:
         """Merge the deltas of the round that the node has closed, and start the next round if there are helpers."""
         weights = self._trainer.flat_weights()
-        steps = 0
-        helpers = 0
+        helper_steps = 0
+        helper_count = 0
         if self._rank.is_main:
             # Move the file away first, because the node may write the next one at any time.
             claimed_file = self._closed_file.replace(self._folder / CLAIMED_FILE)
             deliveries = diloco_files.RoundDeliveries.model_validate_json(
                 read_bounded(claimed_file, diloco_files.CLOSED_BYTES_MAX)
             )
-            helpers = deliveries.helpers
+            helper_count = deliveries.helpers
             if self._open_round is not None:
                 own_delta = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
                 deltas = [*self._read_valid_deltas(deliveries, self._open_round, own_delta)]
                 weights = self._start + self._merger.merge([own_delta, *deltas])
-                steps = sum(delta.steps for delta in deltas)
+                helper_steps = sum(delta.steps for delta in deltas)
 
         # Only the first rank has read the deltas. Give its result to the others.
-        steps = int(broadcast_tensor(torch.tensor(steps)))
-        if steps:
+        helper_steps = int(broadcast_tensor(torch.tensor(helper_steps)))
+        if helper_steps:
             self._trainer.load_flat_weights(broadcast_tensor(weights))
-            self._trainer.step_number += min(steps, self._steps_left)
+            self._trainer.step_number += min(helper_steps, self._steps_left)
 
         self._open_round = None
-        lr_scale = self._merger.lr_scale if helpers else 1.0
+        lr_scale = self._merger.lr_scale if helper_count else 1.0
         self._trainer.lr_scale = float(broadcast_tensor(torch.tensor(lr_scale)))
-        if helpers and self._steps_left:
-            self._start_round(weights, helpers + 1)
+        if helper_count and self._steps_left:
+            self._start_round(weights, helper_count + 1)
 
     def _read_valid_deltas(
         self, deliveries: diloco_files.RoundDeliveries, expected: diloco_files.RoundHeader, own_delta: WeightDelta

@@ -30,7 +30,7 @@ def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[],
     try:
         diverged = _train_arm_nets(spec, emit, stopped) if spec.runs else []
         openings = choose_openings(spec)
-        # a diverged variant wins no game in any block
+        # A variant whose training diverged counts as having lost every game.
         forfeit = [spec.blocks] + [0] * ConfigKey.parse(spec.game).players
         counts = [
             forfeit if arm in diverged else _play_variant_vs_base(spec, arm, openings, emit, stopped)
@@ -92,11 +92,11 @@ def _play_variant_vs_base(
     base, base_net = build_player_and_evaluator(spec.players[0], key, base_rng)
 
     # Compiling only one of two nets would decide a match at equal time.
-    check = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
+    raise_if_stopped = make_raise_if_stopped(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False))
     lease = GpuPriorityLease()
 
     def beat() -> None:
-        check()
+        raise_if_stopped()
         lease.renew()  # the experiment is charged for the whole GPU, so selfplay yields it
 
     players = [variant, *[base] * (key.players - 1)]

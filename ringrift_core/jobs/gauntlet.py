@@ -101,7 +101,8 @@ def store_result(spec: GauntletSpec, result: GauntletResult) -> str:
     if spec.store_ablations or plain_matchups == result.rows:
         return write_gauntlet(spec.out, result).stem
     if all(matchup.passes for matchup in plain_matchups) and not result.rows[-1].passes:
-        return record_stem(result)  # no file: without the failed ablation it would read as a pass
+        # Write no file, because without the failed ablation the result would look like a pass.
+        return record_stem(result)
     compatible_result = result.model_copy(
         update={"rows": plain_matchups, "form": oldest_format(result.candidate, plain_matchups)}
     )

@@ -103,7 +103,7 @@ class _RatingMatches:
         return result.blocks()
 
     def bundled_result(self, opponent: str) -> BundledNetResult:
-        """The result of the direct match."""
+        """Summarise the match against the bundled net."""
         series, games = self._matches[opponent]
         result = series.result(games)
         share, low, high = result.share(0)

@@ -72,7 +72,7 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
         reported_at = monotonic()
         pauser = SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
-        # The pauser's generator gets no name, so that leaving the loop closes it and frees its slot on the GPU.
+        # Do not assign the pauser's generator to a variable: leaving the loop must close it, to free its GPU slot.
         for games in pauser.iter_ticks_with_pauses(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
             if monotonic() - reported_at >= REPORT_EVERY_S:

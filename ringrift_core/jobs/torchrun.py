@@ -142,7 +142,7 @@ class TorchrunProcess:
                 errors="replace",
                 env=interface.gloo_nccl_environment(rank_environment()),
                 pass_fds=descriptors,
-                process_group=0,  # a signal for the job's group is passed on once, to those that can save
+                process_group=0,  # a separate group, so that ranks get a stop signal only once, through `request_stop`
             )
         finally:
             for descriptor in descriptors:
@@ -201,7 +201,8 @@ class TorchrunProcess:
             self._stop_at = monotonic() + STOP_S
             with suppress(psutil.Error):
                 launcher = psutil.Process(self._launcher.pid)
-                for process in launcher.children() or [launcher]:  # the launcher would report its own end as a failure
+                # Signal the ranks if there are any, because the launcher would report its own termination as a failure.
+                for process in launcher.children() or [launcher]:
                     process.terminate()
 
     def exit_code(self) -> int:

@@ -153,9 +153,9 @@ class TrainingSession:
         rank = self._rank.local_rank
         if not rank.is_main:
             self._barrier()
-        sample = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
+        sample_source = make_benchmark_source(self._make_sample_stream(self._window), self._builder)
         rank_batch = spec.batch // rank.world_size
-        benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample, pause_other_gpu_jobs)
+        benchmark = TrainingStepBenchmark(self._net, self._device, rank_batch, sample_source, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
         tuned = tune_training_settings(
             benchmark, TuningOptions(spec.precision, threads), spec.out / run_folder.TUNED_FILE
@@ -189,8 +189,8 @@ class TrainingSession:
         loaders = choose_loader_count(self._device, self._cores)
         lease = GpuPriorityLease()
         with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
-            # Selfplay's quota follows the step time. With several ranks, other GPUs affect that time, so there is no
-            # quota.
+            # Selfplay's share of the GPU is adjusted by the step time. With several ranks, other GPUs affect that time
+            # too, so selfplay pauses completely.
             yield lease.renew_per_batch(batches, shared=self._rank.world_size == 1)
             lease.release()
 
@@ -199,7 +199,7 @@ class TrainingSession:
         trainer = self.trainer
         vote = CollectiveStopVote(self._rank)
         save_every = self._spec.save_every
-        pending: list[Losses] = []  # the losses since the last log line
+        pending_losses: list[Losses] = []  # the losses since the last log line
         reported_at = monotonic()
         reported_step = trainer.step_number
         logged_at = reported_at
@@ -207,38 +207,38 @@ class TrainingSession:
 
         self.report("device", device=trainer.device_name)
         rounds_folder = self._spec.rounds
-        rounds = None if rounds_folder is None else DilocoCoordinator(rounds_folder, trainer, self._rank, self.report)
-        speed = None if self._spec.group is None else StepRateReporter(self.report)
+        diloco = None if rounds_folder is None else DilocoCoordinator(rounds_folder, trainer, self._rank, self.report)
+        speed_reporter = None if self._spec.group is None else StepRateReporter(self.report)
 
         while trainer.step_number < self._steps:
             previous_step = trainer.step_number
-            pending.append(trainer.step(*next(batches)))
+            pending_losses.append(trainer.step(*next(batches)))
             self._threads.after_step()
-            if rounds is not None:
-                rounds.after_step()
+            if diloco is not None:
+                diloco.after_step()
             step = trainer.step_number
-            if speed is not None:
-                speed.after_step(self._steps - step)
+            if speed_reporter is not None:
+                speed_reporter.after_step(self._steps - step)
 
             # A DiLoCo round adds many steps at once, so check whether a multiple was passed, not whether it was hit.
-            stopping = vote(stopped())
-            saving = stopping or step // save_every > previous_step // save_every or step == self._steps
-            if saving or step // LOG_EVERY > previous_step // LOG_EVERY:
-                means = self._mean_losses(pending)  # raises on divergence, so such a state is never saved
-                pending = []
+            should_stop = vote(stopped())
+            should_save = should_stop or step // save_every > previous_step // save_every or step == self._steps
+            if should_save or step // LOG_EVERY > previous_step // LOG_EVERY:
+                means = self._mean_losses(pending_losses)  # raises on divergence, so such a state is never saved
+                pending_losses = []
                 if metrics is not None:
                     self._log_losses(metrics, means, step - logged_step, monotonic() - logged_at)
                 logged_at = monotonic()
                 logged_step = step
                 if monotonic() - reported_at >= REPORT_EVERY_S:
-                    rate = (step - reported_step) * self._spec.batch / (monotonic() - reported_at)
-                    self.report("progress", **means, samples_per_s=round(rate, 1))
+                    samples_per_s = (step - reported_step) * self._spec.batch / (monotonic() - reported_at)
+                    self.report("progress", **means, samples_per_s=round(samples_per_s, 1))
                     reported_at = monotonic()
                     reported_step = step
 
-            if saving:
+            if should_save:
                 self._save_state()
-            if stopping:
+            if should_stop:
                 self.report("stopped")
                 return False
         vote.wait_for_result()

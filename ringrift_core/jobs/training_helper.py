@@ -18,7 +18,7 @@ from ringrift_core.training.run_files.run_folder import WINDOW_FILE
 from ringrift_core.training.trainer import Trainer
 
 POLL_S = 0.02
-WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long
+WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first updates would be too large
 
 
 def run_ddp_helper_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:

@@ -103,17 +103,20 @@ class DecisionCheckerCache:
         }
 
     def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
-        """Return a match's checkers by player. Random and the search without a net play at random and have none."""
+        """Return a match's checkers by player.
+
+        The random player and the search without a net have none, because their decisions are random.
+        """
         checkers = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
         return {player: checker for player, checker in checkers if checker is not None}
 
     def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
-        player = agent.sha256, agent.options
-        if agent.sha256 in self._nets and player not in self._checkers:
+        cache_key = agent.sha256, agent.options
+        if agent.sha256 in self._nets and cache_key not in self._checkers:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
             checker = make_decision_checker(net, self._sims, self._search, agent.options)
-            self._checkers[player] = self._with_heartbeat(checker)
-        return self._checkers.get(player)
+            self._checkers[cache_key] = self._with_heartbeat(checker)
+        return self._checkers.get(cache_key)
 
     def _with_heartbeat(self, checker: DecisionChecker) -> DecisionChecker:
         def check(batch: GameBatch, decisions: IntArray) -> MismatchMask:

@@ -83,6 +83,7 @@ def _build_plane_table(fields: tuple[str, ...]) -> CellPlaneTable:
             rows.append(encode_field_value(field, value))
             for name in rows[-1]:
                 names.setdefault(name, len(names))
+
     table = np.zeros((len(rows), len(names)), np.float32)
     for row, planes in enumerate(rows):
         for name, weight in planes.items():

@@ -169,9 +169,9 @@ class Stem(nn.Module):
 
     def encode_globals(self, values: Tensor) -> Tensor:
         """Convert raw global fields [k, fields] to features [k, GLOBALS]."""
-        pairs = values.index_select(1, self.pair_field) == self.pair_value
+        one_hots = values.index_select(1, self.pair_field) == self.pair_value
         counts = values.index_select(1, self.count_field) * self.count_scale
-        return torch.cat([pairs.to(counts.dtype), counts], 1)
+        return torch.cat([one_hots.to(counts.dtype), counts], 1)
 
     def forward(self, cells: Tensor, vector: Tensor) -> Tensor:
         """Embed raw cell fields [k, fields, cells] and the global features `vector` as [k, cells, channels]."""
@@ -254,8 +254,9 @@ class PolicyHead(nn.Module):
         row = rows[inputs.rays] * self.cells
         places = torch.cat([2 * (row + self.ray_from[ray]), 2 * (row + self.ray_to[ray]) + 1])
         source, landing = ends.index_select(0, places).view(2, len(ray), RAY_WIDTH).unbind()
-        value = (source * landing).sum(1) * RAY_WIDTH**-0.5 + self.reach.float()[self.ray_bias[ray]]
-        return logits.index_add(0, inputs.rays, value)
+        # The logit is the scaled dot product of the two vectors, plus a bias for the ray's direction and length.
+        ray_logits = (source * landing).sum(1) * RAY_WIDTH**-0.5 + self.reach.float()[self.ray_bias[ray]]
+        return logits.index_add(0, inputs.rays, ray_logits)
 
     def _add_multi_cell_logits(
         self, logits: Tensor, flat: Tensor, rows: Tensor, ids: Tensor, inputs: NetInputs
@@ -265,8 +266,8 @@ class PolicyHead(nn.Module):
             return logits
         channel = self.place_of[ids[inputs.member_of]] % self.planes
         place = rows[inputs.member_of] * flat.shape[1] + inputs.member_cell * self.planes + channel
-        size = torch.zeros_like(logits).index_add(0, inputs.member_of, torch.ones_like(place, dtype=logits.dtype))
-        return logits.index_add(0, inputs.member_of, flat.view(-1)[place] / size[inputs.member_of])
+        sizes = torch.zeros_like(logits).index_add(0, inputs.member_of, torch.ones_like(place, dtype=logits.dtype))
+        return logits.index_add(0, inputs.member_of, flat.view(-1)[place] / sizes[inputs.member_of])
 
 
 class Net(nn.Module):
@@ -324,10 +325,10 @@ class Net(nn.Module):
 
         The heads for training are computed only with `auxiliary`. If `trunk` is given, it replaces `Net.trunk`.
         """
-        vector = self.stem.encode_globals(inputs.globals)
+        global_features = self.stem.encode_globals(inputs.globals)
         run_trunk = trunk or self.trunk
-        cells, pooled = run_trunk(self.grid.to_grid(self.stem(inputs.cells, vector)))
-        return self.heads(cells, pooled, vector, inputs, auxiliary=auxiliary)
+        cells, pooled = run_trunk(self.grid.to_grid(self.stem(inputs.cells, global_features)))
+        return self.heads(cells, pooled, global_features, inputs, auxiliary=auxiliary)
 
     def trunk(self, x: Tensor) -> tuple[Tensor, Tensor]:
         """Run the blocks on a grid. Return the cells [k, cells, channels] and pooled features [k, 2 * channels]."""

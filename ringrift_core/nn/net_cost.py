@@ -17,7 +17,8 @@ PLANES = {1: 58, 2: 107}  # input planes per cell, by net version, as input_feat
 GLOBALS = 65  # features of the whole position
 TAPS = 9  # taps of a 3x3 convolution
 WEIGHT_BYTES = 4  # size of a weight in a checkpoint
-ROUNDED_WEIGHTS_MIN = 1_000_000  # training publishes nets from `small` up rounded to bfloat16
+# Training rounds a net with at least this many weights (size `small` and larger) to bfloat16 before publishing it.
+ROUNDED_WEIGHTS_MIN = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,8 +75,8 @@ class NetEvaluator:
             self._ensure_gpu_net()
             return
         self.net = deepcopy(self.net).to(self.device, self.float_type).freeze()
-        own_kernels = self.float_type == torch.float32 and jit.COMPILED
-        self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if own_kernels else None
+        use_own_kernels = self.float_type == torch.float32 and jit.COMPILED
+        self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if use_own_kernels else None
 
     def _ensure_gpu_net(self) -> "gpu_net.GpuNet":
         if self._gpu_backend is None:
@@ -196,7 +196,8 @@ class NetEvaluator:
 
     def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
         outputs = self._ensure_gpu_net()(arrays)
-        # without normalisation nothing bounds the activations, so a check on sample positions is not enough
+        # Check every batch for overflow. The net has no normalisation layers to bound its activations, so the earlier
+        # check on sample positions is not enough.
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
             extra = ComputeFallback.PRECISION.log_extra
             logger.warning("this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=extra)

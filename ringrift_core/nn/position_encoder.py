@@ -41,8 +41,8 @@ class PositionEncoder:
         rows = positions.rows
         ids = positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
-        values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
-        kernel_args = [jit.as_kernel_arg(array) for array in (positions.states, rows, cells, values)]
+        global_fields = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
+        kernel_args = [jit.as_kernel_arg(array) for array in (positions.states, rows, cells, global_fields)]
         encoding.observe_states(self._geometry, *kernel_args)
         if self._fields > len(CELL_FIELDS):
             arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
@@ -52,7 +52,7 @@ class PositionEncoder:
         member_of, member_cell = self._line_and_region_cells(positions)
         return {
             "cells": cells.reshape(len(rows), self._fields, -1),
-            "globals": values,
+            "globals": global_fields,
             "counts": np.diff(positions.legal.offsets),
             "ids": ids.astype(np.int32),
             "rays": np.flatnonzero((ids >= first[ActionKind.RAY]) & (ids < first[ActionKind.LINE_ALL])),

@@ -96,18 +96,19 @@ def upgrade_net_version(net: Net, version: int) -> Net:
     weights = net.state_dict()
     units = net.arch.value_hidden_width
 
-    # relu(x) = (leaky(x) + LEAKY_SLOPE * leaky(-x)) / (1 - LEAKY_SLOPE^2), so each value unit becomes a pair
+    # Version 1 uses ReLU in the value head, and later versions leaky ReLU. Each old unit becomes a pair (x, -x),
+    # because relu(x) = (leaky(x) + LEAKY_SLOPE * leaky(-x)) / (1 - LEAKY_SLOPE^2).
     for name in ("hidden.weight", "hidden.bias"):
         extra_units = converted.get_parameter(name)[2 * units :]
-        weights[name] = torch.cat(
-            [weights[name], -weights[name], extra_units - extra_units.mean(0)]
-        )  # the mean of all units is zero
+        # The head subtracts the mean of all units. Centre the extra units, so that this mean is zero.
+        weights[name] = torch.cat([weights[name], -weights[name], extra_units - extra_units.mean(0)])
     for name in ("win.weight", "score.weight"):
         weights[name] = torch.cat([weights[name], LEAKY_SLOPE * weights[name]], 1) / (1 - LEAKY_SLOPE**2)
 
-    for name, weight in weights.items():  # nothing reads new planes and units yet
+    # Copy the weights. Those that read new planes or units stay zero, so the outputs do not change.
+    for name, weight in weights.items():
         converted.get_parameter(name).zero_()[..., : weight.shape[-1]] = weight
-    converted.get_parameter("finish.weight").zero_()  # random ones would send noise into the trained trunk
+    converted.get_parameter("finish.weight").zero_()  # random weights would send noise into the trained trunk
     converted.get_parameter("finish.bias").fill_(FINISH_LOGIT)
     return converted
 
@@ -137,6 +138,7 @@ def grow_net(net: Net, arch: str) -> Net:
             _copy_into_wider_layer(old_weights[name], weight, old.value_hidden_width, larger.arch.value_hidden_width)
         elif name in old_weights:
             _copy_into_wider_layer(old_weights[name], weight, old.channels, larger.arch.channels)
+
     if larger.arch.value_hidden_width > old.value_hidden_width:
         for weight in larger.hidden.parameters():  # the head subtracts the mean of its units, which must stay the same
             width = old.value_hidden_width

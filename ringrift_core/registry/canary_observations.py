@@ -55,8 +55,8 @@ class Observations:
 
     key: ConfigKey
     production: str  # sha256
-    # The sha256 of the net that a rollback would install. Without a baseline, the expected win rate against it is 1 /
-    # players.
+    # The sha256 of the net that a rollback would install. Unless it has a baseline, the production net is expected to
+    # win 1 / players of the games against it.
     previous: str | None
     installed_at: datetime
     baselines: tuple[Baseline, ...] = ()

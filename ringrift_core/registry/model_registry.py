@@ -286,9 +286,9 @@ class ModelRegistry:
 
         If an earlier call was interrupted, finishes that one instead, so the call can be repeated until it returns.
         """
-        finished = [install for install in self._try_finish_pending(key) if install.restores]
-        if finished:
-            return self.find(finished[0].sha256)
+        finished_restores = [install for install in self._try_finish_pending(key) if install.restores]
+        if finished_restores:
+            return self.find(finished_restores[0].sha256)
 
         path = self._files.backup_path(key)
         if not path.exists():

@@ -21,7 +21,7 @@ BYTES_MAX = 1 << 24
 
 
 class RollbackEvent(BaseModel):
-    """A rollback that was attempted. ValidationError (a ValueError) for invalid values."""
+    """An attempted rollback. Invalid values raise pydantic's ValidationError, which is a ValueError."""
 
     model_config = ConfigDict(frozen=True, strict=True, extra="forbid", allow_inf_nan=False)
 

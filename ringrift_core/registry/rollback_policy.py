@@ -40,7 +40,7 @@ __all__ = [
     "RollbackStatistics", "RollbackThresholds", "Trigger",
 ]  # fmt: skip
 
-MONTH_H = 720.0  # the time in which at most 1 % of sound nets are rolled back
+MONTH_H = 720.0  # the period over which the probability of a false rollback is at most 1 %
 ROLLBACKS_MAX = 2  # automatic rollbacks allowed within DAY; after that a person is alerted
 DAY = timedelta(hours=24)
 ELO_MAX = 2000.0  # estimates and bounds of a drop stay within plus and minus this
@@ -185,9 +185,9 @@ class RollbackPolicy:
         limits = self.thresholds
         blocks = canary_win_scores(observations, ALPHA_BASELINES)
         jobs = job_success_scores(observations)
-        strength = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
+        strength_test = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
         errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
-        statistics = _build_statistics(strength, errors)
+        statistics = _build_statistics(strength_test, errors)
 
         if errors.degraded_window_names:
             trigger = Trigger.AUTO_ERROR
@@ -196,13 +196,13 @@ class RollbackPolicy:
                 f"{statistics.error_rate:.1%} of {statistics.error_games} games failed, significantly more than "
                 f"{limits.error_rate_threshold:.1%} (tested {errors.degraded_window_names})"
             )
-        elif strength.degraded_window_names:
+        elif strength_test.degraded_window_names:
             trigger = Trigger.AUTO_ELO
             bound = statistics.drop_bound_elo
             reason = (
                 f"about {statistics.drop_elo:.0f} Elo lost over {statistics.games} games, significantly more than "
                 f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
-                f"{strength.degraded_window_names})"
+                f"{strength_test.degraded_window_names})"
             )
         else:
             return RollbackDecision(Action.KEEP, None, self._explain_no_rollback(statistics), None, statistics)
@@ -230,7 +230,7 @@ class RollbackPolicy:
 
 @dataclass(frozen=True, slots=True)
 class _DegradationTest:
-    """Observations up to `now_h`, the tests that run over them, and the claim that these test."""
+    """Tests over several time spans whether the scores up to `now_h` fall below what the thresholds allow."""
 
     scores: CanaryScores
     now_h: float
@@ -261,7 +261,8 @@ class _DegradationTest:
 
     def _shows_degradation(self, span: EvidenceWindow) -> bool:
         if span.recent:
-            # A net that has recovered stays: it meets the claim lately, overall and against the exact baselines.
+            # Keep a net that has recovered: its scores in the last window are within the thresholds, both overall and
+            # against the opponents whose baseline is exact rather than measured.
             last_window = self.scores.in_time_range(self.now_h - self.window_h, self.now_h)
             surplus = last_window.scores - self.claim(last_window.expected)
             exact_surplus = surplus * (1 - last_window.measured)

@@ -113,9 +113,8 @@ class BatchedSearch(ABC):
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Restore a copied or unpickled search, and recreate the views that copying turned into separate arrays."""
         vars(self).update(state)
-        self._geometry = jit.as_kernel_arg(
-            self.board.flat
-        )  # a copy is writable, for which kernels would be compiled again
+        # Use the board's read-only array again. The copy is writable, which would make the kernels recompile.
+        self._geometry = jit.as_kernel_arg(self.board.flat)
         self._bind_kernel_arrays()
 
     @abstractmethod

@@ -36,7 +36,10 @@ CACHED_NODES_MAX = 1 << 16
 
 
 class PuctSearch(BatchedSearch):
-    """PUCT search with proofs; BatchedSearch has the calls. It may stop early, or run on to respond to a threat."""
+    """PUCT search with proven results; batched_search.py shows how to call it.
+
+    A search may stop before its budget is spent, or exceed it to respond to a threat.
+    """
 
     def __init__(
         self, board: Board, players: int, slots: int, settings: PuctSettings, *, parallel_leaves: bool = False

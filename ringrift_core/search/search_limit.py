@@ -12,7 +12,9 @@ from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.puct import PuctSearch
 
 FIRST_SIMS = 16  # budget of the first run of a timed search, which measures the speed
-GROWTH_MAX = 4  # largest factor between two budgets in version 2, whose caches and early stops make a run look too fast
+# The most that the budget may grow between two runs of search version 2, whose caches and early stops make a run look
+# faster than the next one will be.
+GROWTH_MAX = 4
 CELLS_MAX = 1 << 23  # limit on simulations * cells * slots of a timed search; each unit takes up to 50 bytes
 ELAPSED_S_MIN = 1e-6  # avoids a division by zero
 
@@ -53,6 +55,7 @@ class SearchLimit:
         is_predictable = not isinstance(search, PuctSearch)
         run_with_budget(sims)
         while True:
+            # Estimate from the speed of the last run how many simulations fit in the remaining time.
             now = perf_counter()
             affordable_sims = int(sims * (deadline - now) / max(now - started_at, ELAPSED_S_MIN))
             next_sims = min(affordable_sims, sims_max)

@@ -12,8 +12,8 @@ from ringrift_core.errors import InvalidArgumentError
 NEWEST_SEARCH = 2
 PARAMETER_MAX = 1000.0
 TEMPERATURE_MIN = 0.01
-# Version 1: with these, 16 simulations give targets as good as 32 do with the settings of matches. The heuristic's
-# values are too confident for such a weight.
+# Version 1: with these settings, 16 simulations give policy targets as good as 32 do with the match settings. They are
+# for nets only, because the heuristic's values are too confident for such a high value weight.
 SELFPLAY_VALUE_WEIGHT = 4.0
 SELFPLAY_CONSIDERED_MAX = 16  # selfplay considers one root decision per two simulations, up to this many
 # Version 2: a policy target needs the values of several decisions, even when the best one is obvious.
@@ -50,7 +50,7 @@ class PuctSettings:
     c_puct: float = 0.5  # weight of exploration
     fpu_reduction: float = 0.15  # first-play urgency: how much worse than its node an unvisited decision is taken to be
     policy_temperature: float = 1.2
-    root_width: float = 0.04  # this share of the budget is the least number of root decisions to visit, up to 16
+    root_width: float = 0.04  # visit at least `root_width * budget` root decisions; this minimum is capped at 16
     lcb_weight: float = 0.08  # how much the final choice distrusts a value with few visits
     solver_effort: float = 4.0  # the turn solver's effort per visit of a node; 0 turns it off
     early_stop: float = 1.5  # stop when the lead in visits, times this, exceeds the remaining budget; 0: never

@@ -140,7 +140,8 @@ def _build_bitboard_tables(board: Board) -> IntArray:
                     tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
                     tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
 
-    # The tables of steps. Each cell adds its neighbours to every value of its byte that contains it.
+    # The tables of steps map each byte of a bitboard to the neighbours of its cells. Add a cell's neighbours to the
+    # entry of every byte value in which the cell's bit is set.
     border_steps = geometry.SQUARE_DIRS if board.shape.border_grows else ()
     border = geometry.build_neighbour_table(board.cells, board.index, border_steps)
     for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):

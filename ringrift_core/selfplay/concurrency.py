@@ -77,7 +77,8 @@ class ConcurrentGameLimit:
 
         games_min = min(GAMES_MIN, self._slots)
         target = max(games_min, min(2 * self.count, self._slots, int(games_in_time)))
-        floor = games_min if self._on_gpu else 1  # a node with little memory runs fewer processes
+        # On a CPU the limit may fall to one game. On a GPU, a node with little memory runs fewer processes instead.
+        floor = games_min if self._on_gpu else 1
         self.count = max(floor, min(target, self._games_fitting_in_memory()))
         self._peak_games = max(self._peak_games, self.count)
         return self.count

@@ -37,7 +37,7 @@ class SelfplaySettings:
     drawn_decisions: int = 20  # after the opening this many decisions are sampled from the policy target
     opponent_shares: tuple[float, ...] = ()  # shares of the games against players 1, 2, ... of the table
     search: AnySettings = field(default_factory=GumbelSettings)
-    # Play a win within the turn when there is one. No job sets this, but audits find it in shards of 0.3.0.
+    # Play a win within the turn when there is one. No job enables this, but shards from 0.3.0 may record it.
     find_wins: bool = False
 
     def __post_init__(self) -> None:
@@ -117,7 +117,7 @@ class ActiveGame:
 
 @dataclass(slots=True)
 class SelfplayCounts:
-    """Totals since the start; batches are counted only while there are games for every slot."""
+    """Totals since the start. The batch totals stop growing once there are no more games to start."""
 
     games: int = 0
     decisions: int = 0  # decisions that were found by a search
@@ -125,7 +125,7 @@ class SelfplayCounts:
     simulations: int = 0
     distinct: int = 0  # distinct positions in the trees, summed over decisions
     batch_positions: int = 0
-    batch_room: int = 0  # games in play at the start of the tick, summed over the batches
+    batch_room: int = 0  # batch capacity: the games in play at the start of the tick, summed over the batches
 
     @property
     def batch_fill_ratio(self) -> float:
@@ -218,7 +218,7 @@ class Selfplay:
                     has_more_games = False
                 else:
                     self._start_game(idle_slots.pop(), number)
-            playing = len(self._games) - len(idle_slots)
+            games_in_play = len(self._games) - len(idle_slots)
 
             # Bring each game without a running search to its next search, or to its end.
             waiting = [slot for slot in np.flatnonzero(self._searching < 0).tolist() if self._games[slot] is not None]
@@ -227,7 +227,7 @@ class Selfplay:
             idle_slots += finished_slots
 
             # Evaluate one batch for each player, and play the decisions of the searches that finish.
-            self._step_searches(in_play=playing if has_more_games else 0)
+            self._step_searches(in_play=games_in_play if has_more_games else 0)
             yield finished_games
 
     # ---- one tick ----
@@ -235,7 +235,7 @@ class Selfplay:
     def _advance_to_next_search(self, slots: IntArray) -> list[int]:
         """Advance games without a running search to their next search. Return the slots of finished games."""
         finished_slots: list[int] = []
-        to_search = []
+        slots_to_search = []
         while len(slots):
             self._batch.advance(slots)  # plays forced decisions
             is_over = self._batch.are_over(slots)
@@ -244,12 +244,12 @@ class Selfplay:
 
             # Games in their opening play a random decision and go through the loop again.
             is_opening = np.array([self._game_in_slot(slot).opening > 0 for slot in slots.tolist()], bool)
-            to_search.append(slots[~is_opening])
+            slots_to_search.append(slots[~is_opening])
             slots = slots[is_opening]
             self._play_openings(slots)
 
-        if to_search:
-            self._start_searches(np.concatenate(to_search))
+        if slots_to_search:
+            self._start_searches(np.concatenate(slots_to_search))
         return finished_slots
 
     def _play_openings(self, slots: IntArray) -> None:

@@ -75,8 +75,8 @@ class PlayedGame:
     @property
     def policy_target_mask(self) -> npt.NDArray[np.bool_]:
         """Which choices have a policy target, [choices]."""
-        full: npt.NDArray[np.bool_] = (self.flags & FULL) != 0
-        return full
+        has_target: npt.NDArray[np.bool_] = (self.flags & FULL) != 0
+        return has_target
 
 
 def check_record_consistency(game: PlayedGame, key: ConfigKey, table_size: int) -> None:

@@ -31,7 +31,7 @@ EVALUATIONS_MAX = 10_000  # cap on the evaluations claimed per decision, above w
 
 
 def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
-    """Replay and audit a shard, and look for other shards' games in it, as far as the request asks."""
+    """Run the requested checks: replay the shard, audit it, and look for the games of other shards in it."""
     response = ShardCheckResponse()
     if request.replay:
         verdict = check_shard(request.shard)
@@ -65,31 +65,33 @@ def handle_request(request: ShardCheckRequest) -> ShardCheckResponse:
 
 
 def audit_shard(request: ShardCheckRequest) -> AuditCounts:
-    """Search some of a shard's games again; the sender cannot know which."""
+    """Repeat the searches of some of a shard's games, chosen at random so that the sender cannot predict them."""
     shard = read_shard(request.shard)
     rng = np.random.default_rng(secrets.randbits(64))
     # Round at random, so that small shards are also audited at the requested share on average.
     game_count = min(request.games_max, int(request.share * len(shard) + rng.random()))
-    samples = count_auditable_samples(shard)
+    samples_per_game = count_auditable_samples(shard)
     player = (
-        _try_load_evaluator(request.player, shard.manifest.header.config_key) if game_count and samples.any() else None
+        _try_load_evaluator(request.player, shard.manifest.header.config_key)
+        if game_count and samples_per_game.any()
+        else None
     )
     if player is None:
         return AuditCounts()
 
-    first, last = _choose_audit_games(samples, game_count * LAST_SAMPLES, rng)
+    first, last = _choose_audit_games(samples_per_game, game_count * LAST_SAMPLES, rng)
     counts = AuditCounts()
     deadline = monotonic() + request.limit_s
-    batch = last - first if player.on_gpu else 1  # a GPU takes about as long for all games as for one
+    batch_size = last - first if player.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
         started_at = monotonic()
-        batch = min(batch, BATCH_GAMES_MAX)
-        counts += audit_by_repeat_search(shard, first, min(last, first + batch), player.evaluator, rng)
-        first = first + batch
-        game_s = (monotonic() - started_at) / batch
+        batch_size = min(batch_size, BATCH_GAMES_MAX)
+        counts += audit_by_repeat_search(shard, first, min(last, first + batch_size), player.evaluator, rng)
+        first = first + batch_size
+        game_s = (monotonic() - started_at) / batch_size
         # Double the batch, as far as the remaining time allows.
-        batch = min(2 * batch, int((deadline - monotonic()) / game_s))
-        if batch < 1 or CheatingTest().find_violation(counts):
+        batch_size = min(2 * batch_size, int((deadline - monotonic()) / game_s))
+        if batch_size < 1 or CheatingTest().find_violation(counts):
             break
     return counts
 
@@ -101,8 +103,8 @@ def _choose_audit_games(samples: IntArray, wanted: int, rng: np.random.Generator
     """
     ends = np.cumsum(samples)
     starts = ends - samples
-    latest = np.searchsorted(starts, ends[-1] - wanted)  # from here the range reaches the last game
-    first = int(rng.integers(latest + 1))
+    latest_start = np.searchsorted(starts, ends[-1] - wanted)  # from here the range reaches the last game
+    first = int(rng.integers(latest_start + 1))
     return first, int(np.searchsorted(ends, starts[first] + wanted, "right"))
 
 
@@ -121,7 +123,7 @@ def main() -> None:
     os.nice(NICE)
     numba.set_num_threads(1)
     responses = os.fdopen(os.dup(1), "w")
-    os.dup2(2, 1)  # so that nothing else gets between the responses
+    os.dup2(2, 1)  # send all other output to standard error, so that it cannot corrupt the responses
     for line in sys.stdin:
         request = ShardCheckRequest.model_validate_json(line)
         if request.replay:

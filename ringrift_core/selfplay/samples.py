@@ -48,7 +48,7 @@ def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
     replayed = replayer.replay(first, last)
     samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
     game_of, choice_of = _game_and_choice_indices(replayer, first, last)
-    cells, values = _encode_observations(replayer, replayed.states)
+    cells, global_fields = _encode_observations(replayer, replayed.states)
 
     # The policy targets of the shard lie end to end. Cut out those of these samples.
     offsets = replayer.id_offsets[samples.start : samples.stop + 1]
@@ -60,7 +60,7 @@ def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
     root_values = columns.root_values[samples].astype(np.float32)
     return Samples(
         cells=cells,
-        globals=values,
+        globals=global_fields,
         legal=RaggedIds(replayed.legal, offsets),
         policy=dequantize_policy(columns.policy[entries], offsets),
         win=(agents == columns.winners[first:last][game_of, None] - 1).astype(np.float32),
@@ -90,14 +90,14 @@ def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[I
     fields = len(GameBatch.CELL_FIELDS)
     cell_count = replayer.board.cell_count
     cells = np.zeros((len(states), fields * cell_count), np.int8)
-    values = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
+    global_fields = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
     observe_samples(
         jit.as_kernel_arg(replayer.board.flat),
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(cells),
-        jit.as_kernel_arg(values),
+        jit.as_kernel_arg(global_fields),
     )
-    return cells.reshape(len(states), fields, cell_count), values
+    return cells.reshape(len(states), fields, cell_count), global_fields
 
 
 def _agents_by_relative_seat(states: Int16Array, seats: int) -> IntArray:

@@ -69,14 +69,14 @@ class ShardColumns:
     @staticmethod
     def from_games(games: Sequence[PlayedGame]) -> "ShardColumns":
         """Pack games into columns. They must have passed `check_record_consistency`."""
-        samples = [target for game in games for target in game.targets]
+        policy_targets = [target for game in games for target in game.targets]
         endings = [game.ending for game in games]
         return ShardColumns(
             counts=np.array([len(game.choices) for game in games], np.uint32),
             choices=np.concatenate([game.choices for game in games]),
             flags=np.concatenate([game.flags for game in games]),
-            policy_counts=np.array([len(target) for target in samples], np.uint16),
-            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantize_policy, samples)]),
+            policy_counts=np.array([len(target) for target in policy_targets], np.uint16),
+            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantize_policy, policy_targets)]),
             root_values=np.concatenate([game.root_values for game in games]).clip(0, 1).astype(np.float16),
             surprise=np.concatenate([game.surprise for game in games]).clip(0).astype(np.float16),
             players=np.array([game.players for game in games], np.uint16),
@@ -236,7 +236,7 @@ def _npy_header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
 def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
     """Raise StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
     seats = manifest.header.config_key.players
-    full = (columns.flags & FULL) != 0
+    has_target = (columns.flags & FULL) != 0
     counts = columns.counts
     values = columns.root_values
     surprise = columns.surprise
@@ -254,7 +254,7 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
         ("a recorded choice has an unknown flag", not (columns.flags & ~np.uint8(FLAGS)).any()),
         (
             "the number of choices flagged as fully searched differs from the number of policy targets",
-            full.sum() == len(columns.policy_counts),
+            has_target.sum() == len(columns.policy_counts),
         ),
         ("a policy target has fewer than two entries", (columns.policy_counts >= 2).all()),
         ("an entry of root_values is not a probability", ((values >= 0) & (values <= 1)).all()),

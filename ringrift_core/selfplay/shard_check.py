@@ -108,24 +108,24 @@ def _try_read_manifest(path: Path) -> ShardManifest | None:
 
 def quarantine_shard(path: Path, reason: str) -> Path:
     """Move a shard to `quarantine/` in its folder, with a file that gives the reason. Return its new path."""
-    arrays = path.with_suffix(ARRAYS_SUFFIX)
-    folder = arrays.parent / QUARANTINE
+    arrays_path = path.with_suffix(ARRAYS_SUFFIX)
+    folder = arrays_path.parent / QUARANTINE
     make_folder(folder)
-    target = folder / arrays.name
+    target = folder / arrays_path.name
     count = 1
-    while any(target.with_suffix(ending).exists() for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX)):
+    while any(target.with_suffix(suffix).exists() for suffix in (ARRAYS_SUFFIX, MANIFEST_SUFFIX)):
         count += 1
-        target = folder / f"{arrays.stem}-{count}{ARRAYS_SUFFIX}"
+        target = folder / f"{arrays_path.stem}-{count}{ARRAYS_SUFFIX}"
 
     try:
-        for ending in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):  # manifest first: without it the arrays are no longer a shard
-            if arrays.with_suffix(ending).exists():
-                arrays.with_suffix(ending).rename(target.with_suffix(ending))
+        for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):  # manifest first: without it the arrays are no longer a shard
+            if arrays_path.with_suffix(suffix).exists():
+                arrays_path.with_suffix(suffix).rename(target.with_suffix(suffix))
     except OSError as error:
-        raise StorageError(f"{arrays}: cannot be moved to {folder}: {error.strerror}") from error
+        raise StorageError(f"{arrays_path}: cannot be moved to {folder}: {error.strerror}") from error
 
-    note = {"form": "ringrift.quarantine/1", "shard": arrays.name, "reason": reason}
+    note = {"form": "ringrift.quarantine/1", "shard": arrays_path.name, "reason": reason}
     write_atomic(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
     fsync_folder(folder)
-    fsync_folder(arrays.parent)
+    fsync_folder(arrays_path.parent)
     return target

@@ -138,9 +138,9 @@ class ShardIndex:
 
         A scan is one transaction: after a kill the index is unchanged, and the next scan finds the same differences.
         """
-        place = self._relative_path(folder)
+        folder_key = self._relative_path(folder)
         with self._database.read_transaction() as connection:
-            indexed = _load_indexed(connection, place)
+            indexed = _load_indexed(connection, folder_key)
         # List the folder after reading the index, so that a concurrent scan loses nothing.
         present = set(_list_shard_stems(folder)) if names is None else names
         change = _diff_folder(folder, present, indexed, most)
@@ -151,7 +151,7 @@ class ShardIndex:
                 totals = _query_totals(connection)
         else:
             with self._database.write_transaction() as connection:
-                _apply_diff_to_index(connection, place, change)
+                _apply_diff_to_index(connection, folder_key, change)
                 totals = _query_totals(connection)
 
         suffix = shard_manifest.MANIFEST_SUFFIX
@@ -192,19 +192,19 @@ def _diff_folder(folder: Path, present: Set[str], indexed: _IndexedShards, limit
                 refused[stem] = indexed.refused[stem]
             continue
         path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
-        version = _file_fingerprint(path)
-        if version is None:  # deleted since it was listed
+        fingerprint = _file_fingerprint(path)
+        if fingerprint is None:  # deleted since it was listed
             continue
-        if stem in indexed.refused and indexed.refused[stem].version == version:
+        if stem in indexed.refused and indexed.refused[stem].version == fingerprint:
             refused[stem] = indexed.refused[stem]
             continue
         try:
             manifests.append(_read_valid_manifest(path))
-        except UnreadableError as error:  # without a version, so that the next scan reads it again
+        except UnreadableError as error:  # store no fingerprint, so that the next scan tries the file again
             refused[stem] = _Refusal("", str(error).removeprefix(f"{path}: "))
         except StorageError as error:
             if _file_fingerprint(path) is not None:
-                refused[stem] = _Refusal(version, str(error).removeprefix(f"{path}: "))
+                refused[stem] = _Refusal(fingerprint, str(error).removeprefix(f"{path}: "))
 
     gone = indexed.stems - present
     quarantined = _find_quarantined(folder / shard_manifest.QUARANTINE, gone)
@@ -271,6 +271,7 @@ def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
 
 
 def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
+    # Add the new shards, and the parts that the merged ones were made from.
     connection.executemany(
         "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "
         "created_at = min(created_at, excluded.created_at)",
@@ -294,7 +295,9 @@ def _apply_diff_to_index(connection: sqlite3.Connection, place: str, change: _Fo
     connection.executemany(
         "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
     )
-    # A merged shard counts as its parts, so they follow it into quarantine, unless a folder still has either.
+
+    # The games of a merged shard are counted in the rows of its parts. So quarantine the parts too, unless a folder
+    # still has the part or the merged shard.
     connection.executemany(
         "UPDATE shards SET state = 'quarantined' WHERE stem = ?1 "
         "AND NOT EXISTS (SELECT 1 FROM places WHERE stem IN (?1, ?2))",

@@ -132,12 +132,12 @@ def _is_already_written(path: Path, manifest: shard_manifest.ShardManifest) -> b
 
 def read_manifest(path: Path | str) -> shard_manifest.ShardManifest:
     """Read a shard's manifest, given either of its files. Raises ShardError if it is missing or invalid."""
-    manifest = Path(path).with_suffix(shard_manifest.MANIFEST_SUFFIX)
+    json_path = Path(path).with_suffix(shard_manifest.MANIFEST_SUFFIX)
     try:
-        return shard_manifest.ShardManifest.parse(read_bounded(manifest, shard_manifest.MANIFEST_BYTES_MAX))
+        return shard_manifest.ShardManifest.parse(read_bounded(json_path, shard_manifest.MANIFEST_BYTES_MAX))
     except StorageError as error:
         text = str(error)
-        raise ShardError(ShardFault.MANIFEST, text if str(manifest) in text else f"{manifest}: {text}") from error
+        raise ShardError(ShardFault.MANIFEST, text if str(json_path) in text else f"{json_path}: {text}") from error
 
 
 def read_shard(path: Path | str) -> Shard:

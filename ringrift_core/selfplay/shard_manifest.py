@@ -17,8 +17,9 @@ from ringrift_core.players.names import NET_FREE_DIGESTS
 
 SCHEMA = "ringrift.shard"
 VERSION = 1
-MERGED_VERSION = 2  # of a shard that was merged from others
-PARTS_MAX = 30  # limit on the parts of a merged shard; nodes list them to each other, 500 shards in 500 kB
+MERGED_VERSION = 2  # the manifest version of a merged shard
+# The most parts in a merged shard. Nodes send each other these lists, and those of 500 shards must fit in 500 kB.
+PARTS_MAX = 30
 MANIFEST_BYTES_MAX = 1 << 20
 SHARD_BYTES_MAX = 1 << 30
 GAMES_MAX = 1 << 16

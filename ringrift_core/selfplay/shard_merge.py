@@ -60,13 +60,13 @@ def group_for_merging(manifests: Sequence[ShardManifest]) -> Iterator[list[Shard
     for manifest in sorted(manifests, key=lambda manifest: (manifest.header.created_at, manifest.stem)):
         header = manifest.header
         search = json.dumps(dict(header.search), sort_keys=True)
-        size = merged_samples_max(manifest.counts.samples)
-        kind = (header.config_key, header.swap, header.host, search, manifest.searched_by_net, size)
-        group = open_groups.setdefault(kind, [])
+        samples_max = merged_samples_max(manifest.counts.samples)
+        group_key = (header.config_key, header.swap, header.host, search, manifest.searched_by_net, samples_max)
+        group = open_groups.setdefault(group_key, [])
         if group and not _fits_one_shard([*group, manifest]):
             if len(group) >= PARTS_MIN:
                 yield group
-            group = open_groups[kind] = []
+            group = open_groups[group_key] = []
         group.append(manifest)
 
 
@@ -81,14 +81,16 @@ def find_contained_shards(merged: Path, parts: Iterable[Path]) -> list[str]:
 
     Raises ShardError if a read fails or the merged shard is invalid. Missing or damaged parts are left out.
     """
-    whole = read_shard(merged)
+    merged_shard = read_shard(merged)
     ranges = {}
     first_game = 0
-    for part in whole.manifest.parts:
+    for part in merged_shard.manifest.parts:
         ranges[part.stem] = (first_game, first_game + part.games)
         first_game += part.games
     return [
-        path.stem for path in parts if path.stem in ranges and _contains_shard_games(whole, *ranges[path.stem], path)
+        path.stem
+        for path in parts
+        if path.stem in ranges and _contains_shard_games(merged_shard, *ranges[path.stem], path)
     ]
 
 

@@ -45,8 +45,8 @@ class ShardReplayer:
         self.seats = key.players
         self.columns = columns
         self.choice_offsets = counts_to_offsets(columns.counts)
-        full = (columns.flags & kernels.FULL_FLAG) != 0
-        self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(full)])[self.choice_offsets]
+        has_target = (columns.flags & kernels.FULL_FLAG) != 0
+        self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(has_target)])[self.choice_offsets]
         self.id_offsets = counts_to_offsets(columns.policy_counts)
         self._start: StateVector = game.row
 
@@ -98,6 +98,7 @@ class ShardReplayer:
         games = len(self.columns.counts)
         first = 0
         while first < games:
+            # Take as many whole games as fit within CHUNK_SAMPLES and CHUNK_GAMES, but at least one.
             fitting = int(np.searchsorted(self.sample_offsets, self.sample_offsets[first] + CHUNK_SAMPLES, "right")) - 1
             last = min(max(first + 1, fitting), first + CHUNK_GAMES, games)
             self.replay(first, last)

@@ -1,8 +1,8 @@
 """Packs the small shards of all selfplay processes of a machine into a few large ones.
 
-The processes write to a spool folder that no node lists. Whichever finds it due moves the games into ordinary shards.
-The names of a batch are stored first, and packing is deterministic, so a kill at any moment neither loses a game nor
-repeats one.
+The processes write to a spool folder that the node does not scan. The first process to notice that packing is due moves
+the games into ordinary shards. It first records which shards belong to the batch, and packing is deterministic, so a
+kill at any moment neither loses a game nor duplicates one.
 """
 
 import fcntl
@@ -46,13 +46,13 @@ def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, inter
     with lock_spool(spool):
         if not force and not _is_packing_due(spool, now, interval_s):  # another process was faster
             return []
-        packed = _pack_pending_batch(spool, out, now)  # a killed process may have left a batch
+        packed_paths = _pack_pending_batch(spool, out, now)  # a killed process may have left a batch
         if names := [path.stem for path in list_shard_paths(spool)]:
             write_atomic(spool / PACKING, "\n".join(names).encode())
-            packed += _pack_pending_batch(spool, out, now)
+            packed_paths += _pack_pending_batch(spool, out, now)
         for path in list_abandoned_files(spool, now):
             path.unlink(missing_ok=True)
-        return packed
+        return packed_paths
 
 
 @contextmanager
@@ -68,7 +68,8 @@ def lock_spool(spool: Path) -> Iterator[None]:
 
 
 def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:
-    for name in (PACKING, PACKED):  # so that no process waits for the lock while another one is packing
+    # Check PACKING first, so that no process waits for the lock while another one is packing.
+    for name in (PACKING, PACKED):
         with suppress(OSError):
             return abs(now - (spool / name).stat().st_mtime) >= interval_s
     return True
@@ -76,7 +77,7 @@ def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:
 
 def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
     """Pack the shards listed in PACKING, if that file exists, and delete the packed shards from the spool."""
-    packed = list[Path]()
+    packed_paths = list[Path]()
     if exists(spool / PACKING):
         for group in _group_by_settings(list(_read_pending_manifests(spool))):
             evaluations = sum(manifest.header.evaluations for manifest in group)
@@ -84,14 +85,14 @@ def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
             header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
             columns = ShardColumns.concatenate([read_shard(spool / manifest.stem).columns for manifest in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
-            packed.append(write_shard_columns(out, columns, header, (), takeovers or None))
+            packed_paths.append(write_shard_columns(out, columns, header, (), takeovers or None))
         move_atomic(spool / PACKING, spool / PACKED)
 
     if (spool / PACKED).exists():
         for name in (spool / PACKED).read_text().split():
             for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
                 (spool / f"{name}{suffix}").unlink(missing_ok=True)
-    return packed
+    return packed_paths
 
 
 def _read_pending_manifests(spool: Path) -> Iterator[ShardManifest]:
@@ -109,10 +110,10 @@ def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[Shar
     for manifest in manifests:
         header = manifest.header
         search = json.dumps(dict(header.search), sort_keys=True)
-        kind = (tuple(player.sha256 for player in header.players), search, manifest.takeovers is None)
-        if kind in groups and not _fits_one_shard([*groups[kind], manifest]):
-            yield groups.pop(kind)
-        groups.setdefault(kind, []).append(manifest)
+        group_key = (tuple(player.sha256 for player in header.players), search, manifest.takeovers is None)
+        if group_key in groups and not _fits_one_shard([*groups[group_key], manifest]):
+            yield groups.pop(group_key)
+        groups.setdefault(group_key, []).append(manifest)
     yield from groups.values()
 
 

@@ -27,7 +27,8 @@ from ringrift_core.selfplay.shard_arrays import ShardColumns, counts_to_offsets,
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardManifest
 from ringrift_core.storage import UnreadableError, read_bounded
 
-FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
+# The fastest compression level, because a machine's owner or provider may give a job only seconds to exit.
+FASTEST = 1
 AGE_MAX_S = 3600.0  # older games are dropped, because the nets that played them are outdated
 
 logger = logging.getLogger(__name__)
@@ -102,17 +103,17 @@ def replay_unfinished(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatc
 
 def _columns_to_games(columns: ShardColumns, players: int) -> list[PlayedGame]:
     """Unpack columns into games with placeholder endings."""
-    choices = counts_to_offsets(columns.counts)
-    samples = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
-    entries = counts_to_offsets(columns.policy_counts)
-    targets = np.split(dequantize_policy(columns.policy, entries), entries[1:-1])
+    choice_offsets = counts_to_offsets(columns.counts)
+    sample_offsets = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choice_offsets]
+    policy_offsets = counts_to_offsets(columns.policy_counts)
+    targets = np.split(dequantize_policy(columns.policy, policy_offsets), policy_offsets[1:-1])
     return [
         PlayedGame(
-            choices=columns.choices[choices[i] : choices[i + 1]],
-            flags=columns.flags[choices[i] : choices[i + 1]],
-            targets=targets[samples[i] : samples[i + 1]],
-            root_values=columns.root_values[samples[i] : samples[i + 1]].astype(np.float32),
-            surprise=columns.surprise[samples[i] : samples[i + 1]].astype(np.float32),
+            choices=columns.choices[choice_offsets[i] : choice_offsets[i + 1]],
+            flags=columns.flags[choice_offsets[i] : choice_offsets[i + 1]],
+            targets=targets[sample_offsets[i] : sample_offsets[i + 1]],
+            root_values=columns.root_values[sample_offsets[i] : sample_offsets[i + 1]].astype(np.float32),
+            surprise=columns.surprise[sample_offsets[i] : sample_offsets[i + 1]].astype(np.float32),
             players=tuple(columns.players[i].tolist()),
             seed=int(columns.seeds[i]),
             number=int(columns.numbers[i]),
@@ -126,12 +127,12 @@ def _remap_opponents(
     games: Sequence[PlayedGame], old_digests: Sequence[str], new_digests: Sequence[str]
 ) -> list[PlayedGame]:
     """Renumber the players of games for a new table, dropping the games whose opponent is not in it."""
-    numbers = {0: 0}  # any learner can replace another
+    new_indices = {0: 0}  # any learner can replace another
     for old_index, digest in enumerate(old_digests[1:], start=1):
         if digest in new_digests[1:]:
-            numbers[old_index] = new_digests.index(digest, 1)
+            new_indices[old_index] = new_digests.index(digest, 1)
     return [
-        replace(game, players=tuple(numbers[player] for player in game.players))
+        replace(game, players=tuple(new_indices[player] for player in game.players))
         for game in games
-        if numbers.keys() >= set(game.players)
+        if new_indices.keys() >= set(game.players)
     ]

@@ -33,11 +33,12 @@ from ringrift_core.training.loading.tensors import BatchTensorBuilder, TrainingT
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 TIMED_SAMPLES_MIN = 16  # a timed step has at least this many samples
-TRY_S = 2.0  # length of a try with another number of threads, and of the first pause before a try
+TRY_S = 2.0  # how long another thread count is tried; also the first pause before a try
 TRY_STEPS = 3  # least number of steps in a try, and between two tries
 TRY_GAIN = 1.1  # another number of threads is kept if it is faster by this factor
 PAUSE_MAX_S = 64.0  # the longest pause between two tries
-STEP_S = 0.2  # a timed step has as many samples as take this long in fp32 on one thread, at most a batch
+# Target duration of a timed step on one thread. It determines the step's number of samples, up to a full batch.
+STEP_S = 0.2
 SETTINGS = TrainerSettings(steps=1 << 30)
 
 BatchSource = Callable[[int], tuple[NetInputs, TrainingTargets]]  # returns the given number of samples, at most a batch
@@ -179,15 +180,15 @@ def tune_training_settings(steps: TrainingStepBenchmark, allowed: TuningOptions,
 def benchmark_training(steps: TrainingStepBenchmark, allowed: TuningOptions) -> TunedSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
     probe = steps.time_steps(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
-    size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * probe.positions_per_s)))
+    samples = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * probe.positions_per_s)))
 
-    timings = {precision: steps.time_steps(precision, 1, size) for precision in allowed.precisions}
+    timings = {precision: steps.time_steps(precision, 1, samples) for precision in allowed.precisions}
     best = max(timings.values(), key=lambda timing: timing.positions_per_s)
     if allowed.allows_fp16(steps.device):
-        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.time_steps, "fp16", 1, size)) or best
+        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.time_steps, "fp16", 1, samples)) or best
 
     while best.threads < allowed.threads:
-        trial = steps.time_steps(best.precision, min(2 * best.threads, allowed.threads), size)
+        trial = steps.time_steps(best.precision, min(2 * best.threads, allowed.threads), samples)
         if trial.positions_per_s <= SPEEDUP_MIN * best.positions_per_s:
             break
         best = trial

@@ -1,8 +1,8 @@
 """Stores, validates and merges the weight deltas that several machines have learned in a DiLoCo round.
 
-The mean of n deltas is less noisy than one machine's, but not longer. A higher learning rate makes it sqrt(n) times as
-long, and so does momentum from round to round (Chen and Huo 2016, blockwise model-update filtering). Either of them
-alone learns less.
+The mean of n deltas is less noisy than one machine's delta, but moves the weights no further. Two measures each scale
+it up by sqrt(n): a higher learning rate, and momentum from round to round (Chen and Huo 2016, blockwise model-update
+filtering). The net learns less with only one of them.
 
 Honest deltas of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/design/net-traffic.md).
 So one round reveals only gross faults, and the direction is also tracked from round to round.
@@ -21,7 +21,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_atomic
 from ringrift_core.training.diloco_files import HEADER_BYTES_MAX, RoundHeader, read_round_header
 
-STORED_DTYPE = np.dtype("<i2")  # the bits of a bfloat16; helpers return deltas, so the run's weights are never rounded
+# The bits of a bfloat16. Helpers return deltas, not weights, so the run's own weights are never rounded.
+STORED_DTYPE = np.dtype("<i2")
 # The norm of a helper's delta must lie between these multiples of the norm of the run's own delta.
 LENGTH_MIN = 0.01
 LENGTH_MAX = 4.0
@@ -71,6 +72,7 @@ class DeltaValidator:
 
     def validate(self, delta: WeightDelta, own: WeightDelta) -> None:
         """Raise StorageError if a helper's delta is implausible, compared with this machine's `own` delta."""
+        # Compare the norms, allowing for the different numbers of steps.
         weights = delta.weights.float()
         step_ratio = delta.steps / own.steps
         length = float(weights.norm())
@@ -82,11 +84,13 @@ class DeltaValidator:
             raise StorageError("the change is far smaller than the one made on this machine")
 
         cosine = float(weights @ own.weights) / (length * own_length)
-        # A long delta undoes more at the same angle.
+        # Accumulate how much the helper's deltas oppose this machine's. At the same angle, a longer delta undoes more
+        # progress, so it counts for more.
         self._opposition = max(0.0, self._opposition - cosine * max(1.0, length / expected_max))
         if self._opposition > OPPOSITION_MAX:
             raise StorageError("the change reverses the one made on this machine")
 
+        # Detect random deltas: their cosine stays within NOISE_SIGMAS standard deviations of zero.
         is_uncorrelated = abs(cosine) * sqrt(len(weights)) < NOISE_SIGMAS
         self._uncorrelated_rounds = self._uncorrelated_rounds + 1 if is_uncorrelated else 0
         if self._uncorrelated_rounds >= NOISE_ROUNDS:

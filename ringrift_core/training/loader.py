@@ -80,12 +80,12 @@ class BatchLoader:
     def run(self) -> None:
         """Prepare blocks until the training ends."""
         cursor = self._spec.cursor
-        number = 0
+        block_number = 0
         while True:
-            if number % self._spec.loaders == self._spec.loader:
+            if block_number % self._spec.loaders == self._spec.loader:
                 self._prepare_block(cursor)
             cursor = self._stream.next_block_cursor(cursor)
-            number += 1
+            block_number += 1
 
     def _prepare_block(self, cursor: StreamCursor) -> None:
         spec = self._spec

@@ -23,7 +23,7 @@ ADAMW = {
     "betas": (0.9, 0.999), "eps": 1e-8, "amsgrad": False, "maximize": False, "foreach": None, "capturable": False,
     "differentiable": False, "fused": None, "decoupled_weight_decay": True,
 }  # fmt: skip
-"""The defaults of torch.optim.AdamW, with which earlier releases load a saved state."""
+"""The defaults of torch.optim.AdamW. Saved states include them, because earlier releases load states into AdamW."""
 
 ParamGroup = dict[str, Any]
 
@@ -78,7 +78,8 @@ class Muon:
         for number, moments in saved["state"].items():
             weight = weights[number]
             self.state[weight] = {name: moment.to(weight) for name, moment in moments.items() if name != "step"}
-            self.state[weight]["step"] = torch.tensor(float(moments["step"]))  # on the CPU: reading it waits for no GPU
+            # Keep the step counter on the CPU, so that reading it does not wait for the GPU.
+            self.state[weight]["step"] = torch.tensor(float(moments["step"]))
 
         for own_group, group in zip(self.param_groups, groups, strict=True):
             own_group.update(group, params=own_group["params"])

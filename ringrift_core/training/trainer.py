@@ -156,9 +156,9 @@ class Trainer:
             # of memory.
             self._must_sync_split = False
             self._backward_with_oom_retry(self._local_forward, inputs, targets, starts)
-            parts = torch.tensor(self._micro_batches)
-            dist.all_reduce(parts, dist.ReduceOp.MAX)
-            self._micro_batches = int(parts)
+            micro_batch_count = torch.tensor(self._micro_batches)
+            dist.all_reduce(micro_batch_count, dist.ReduceOp.MAX)
+            self._micro_batches = int(micro_batch_count)
         return self._backward_with_oom_retry(self._forward, inputs, targets, starts)
 
     def _backward_with_oom_retry(
@@ -229,9 +229,9 @@ class Trainer:
         self.step_number = int(state["step"])
 
     def _compute_losses(self, outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets) -> Losses:
-        ownership = self.settings.ownership_weight
-        score = self.settings.score_weight
-        return compute_losses(outputs, inputs, targets, ownership_weight=ownership, score_weight=score)
+        ownership_weight = self.settings.ownership_weight
+        score_weight = self.settings.score_weight
+        return compute_losses(outputs, inputs, targets, ownership_weight=ownership_weight, score_weight=score_weight)
 
     @torch.no_grad()
     def _update_ema(self) -> None:
@@ -254,8 +254,8 @@ def split_micro_batches(
     if starts is None:
         starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
 
-    size = len(inputs.counts)
-    ends = [size * number // count for number in range(count + 1)]
+    batch_size = len(inputs.counts)
+    ends = [batch_size * number // count for number in range(count + 1)]
     for first, last in pairwise(ends):
         legal, rays, members = (slice(*bounds) for bounds in starts[:, [first, last]].tolist())
         # `rays` and `member_of` index the legal ids, so they are shifted to the start of this part.
@@ -275,7 +275,7 @@ def split_micro_batches(
             score=targets.score[first:last],
             finish=targets.finish[first:last],
         )
-        yield part, part_targets, (last - first) / size
+        yield part, part_targets, (last - first) / batch_size
 
 
 def agree_on_fp16(*, wanted: bool) -> bool:

@@ -48,10 +48,10 @@ BASELINES = {
     OpponentRole.NO_NET: f"random:{NET_SIMS}",
 }
 SMALL_BOARDS = ("square8", "hex8")
-# two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
+# Two-player win rates of heuristic-v1 against random and greedy. The low end of its 95 % interval must exceed them.
 RANDOM_RATE = 0.85
 GREEDY_RATE = 0.70
-# shares that heuristic:16 must reach against heuristic: some three standard errors below the measured ones
+# Win rates that heuristic:16 must reach against heuristic, about three standard errors below the measured ones.
 SEARCH_RATES = {
     "square8_2p": 0.65,
     "hex8_2p": 0.42,

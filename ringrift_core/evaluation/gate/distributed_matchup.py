@@ -24,11 +24,12 @@ from ringrift_core.evaluation.matches.series import MatchSeries, is_complete_chu
 
 PART_PURPOSE = "part"  # the `purpose` of a match that is a part
 ChunkRange = tuple[int, int]  # number of the first block, and of the one after the last
-AHEAD_MAX = 16  # missing chunks offered to helpers: twice as many as may help (evaluation.split_max)
+# The most missing chunks offered to helpers: twice the largest number of helpers (evaluation.split_max).
+AHEAD_MAX = 16
 # A helper is overdue after this many times the local playing time, counted from when it was first seen on the chunk.
 TIMEOUT_FACTOR = 2.0
 GRACE = 0.5  # minimum wait once the chunk is needed, as a multiple of the local playing time
-UNMEASURED_S = 30.0  # assumed own time for a chunk until this process has played one
+UNMEASURED_S = 30.0  # assumed local playing time for a chunk, until this process has timed one
 PAUSE_S = 0.2  # interval between checks for finished parts
 
 
@@ -121,7 +122,8 @@ class AdaptiveHelperTimeout:
     """Measures how fast this process plays and adapts the waits for helpers; shared by all matchups of a gauntlet."""
 
     def __init__(self) -> None:
-        self.wait_factor = 1.0  # factor of the waits: halved by each timeout, 1 again after each part that arrives
+        # Scales the waits for helpers. Each timeout halves it, and each part that arrives resets it to 1.
+        self.wait_factor = 1.0
         self._block_s: float | None = None
 
     def record_local_duration(self, blocks: int, took_s: float) -> None:
@@ -180,23 +182,23 @@ class MatchupRunner:
 
             # While a helper plays the needed chunk, use the time for a later one.
             missing = [index for index in range(number, len(self._chunks)) if index not in self._known]
-            choice = choose_next_chunk(missing, claimed, overdue=self._is_helper_overdue(number, needed_at))
-            if choice is None:
+            next_chunk = choose_next_chunk(missing, claimed, overdue=self._is_helper_overdue(number, needed_at))
+            if next_chunk is None:
                 self._series.watch.beat()
                 self._helpers.sleep(PAUSE_S)
                 continue
-            if choice in claimed:  # its helper is overdue
+            if next_chunk in claimed:  # its helper is overdue
                 self._timeout.wait_factor /= 2
-            self._play_chunk(choice, missing)
+            self._play_chunk(next_chunk, missing)
         return self._known[number]
 
     def _is_helper_overdue(self, number: int, needed_at: float) -> bool:
         first, last = self._chunks[number]
         now = self._helpers.clock()
-        own_s = self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
+        local_s = self._timeout.estimate_local_s(last - first) * self._timeout.wait_factor
         helper_s = now - self._claimed_at.get(number, now)
         waited_s = now - needed_at
-        return helper_s >= TIMEOUT_FACTOR * own_s and waited_s >= GRACE * own_s
+        return helper_s >= TIMEOUT_FACTOR * local_s and waited_s >= GRACE * local_s
 
     def _collect_helper_chunks(self) -> Collection[int]:
         """Use the chunks that helpers have finished. Return those that they are still playing."""

@@ -210,8 +210,8 @@ class GameGauntlet:
         A candidate that searches, and meets both baselines but no champion, also gets the ablations.
         """
         roles = {opponent.role for opponent in opponents} - {OpponentRole.ANCHOR}
-        is_first = roles == {OpponentRole.RANDOM, OpponentRole.HEURISTIC}
-        if is_first and candidate.identity.sims and self._settings.ablations:
+        is_first_gauntlet = roles == {OpponentRole.RANDOM, OpponentRole.HEURISTIC}
+        if is_first_gauntlet and candidate.identity.sims and self._settings.ablations:
             opponents = [*opponents, *ablation_opponents(self._key, candidate.identity)]
         return sort_opponents(opponents)
 
@@ -271,11 +271,11 @@ class GameGauntlet:
     def chunks(self, role: OpponentRole) -> tuple[ChunkRange, ...]:
         """Cut a matchup into chunks. One ends at the minimum number of blocks, where the test may first decide."""
         blocks_min, blocks_max = self._settings.blocks(self._rules[role], self._key.players)
-        size = max(1, CHUNK_GAMES // self._key.players)
+        blocks_per_chunk = max(1, CHUNK_GAMES // self._key.players)
         chunks: list[ChunkRange] = []
         first = 0
         while first < blocks_max:
-            last = min(first + size, blocks_min if first < blocks_min else blocks_max)
+            last = min(first + blocks_per_chunk, blocks_min if first < blocks_min else blocks_max)
             chunks.append((first, last))
             first = last
         return tuple(chunks)

@@ -56,9 +56,9 @@ class MatchupResult(result_files.FrozenRecordBase):
 
     @model_validator(mode="after")
     def _check_counts(self) -> Self:
-        games_of_block = len(self.blocks) - 1
+        games_per_block = len(self.blocks) - 1
         won = sum(wins * blocks for wins, blocks in enumerate(self.blocks))
-        if (sum(self.blocks) * games_of_block, won, self.games - won) != (self.games, self.wins, self.losses):
+        if (sum(self.blocks) * games_per_block, won, self.games - won) != (self.games, self.wins, self.losses):
             raise ValueError("the result's counts of games, wins, losses and blocks do not add up")
         if not isclose(self.share, self.wins / self.games):
             raise ValueError("the recorded win rate does not match the game counts")
@@ -102,7 +102,7 @@ class GauntletResult(result_files.ResultFileBase):
 
     @property
     def isolates_net(self) -> bool:
-        """Whether the candidate has played the champion, or all ablations."""
+        """Whether the gauntlet tested the net apart from its search, by playing the champion or all ablations."""
         roles = {matchup.opponent for matchup in self.rows}
         return OpponentRole.CHAMPION in roles or roles.issuperset(ablation_roles(self.candidate.search))
 

@@ -1,6 +1,6 @@
 """Reads and writes the offer file of a gauntlet: which chunks other nodes play, and the paths of finished ones.
 
-The *offer* is the list of these delegated chunks. A *part* is the job that plays one, and its name in the file.
+The *offer* is the list of these delegated chunks. A *part* is a job that plays one; the file lists them as `parts`.
 A node's control process writes it, so this module must not load numba or torch. distributed_matchup.py checks parts.
 """
 

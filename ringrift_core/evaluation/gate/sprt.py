@@ -138,10 +138,10 @@ def _log_wealth(factors: FloatArray, blocks: FloatArray) -> FloatArray:
 def _wealth_factors(h0: float, h1: float, games: int) -> FloatArray:
     """Factor by which a block with k wins multiplies the wealth that is bet at each fraction, [fractions, P + 1]."""
     wins = np.arange(games + 1)
-    ways = np.array([comb(games, count) for count in wins])
+    combinations = np.array([comb(games, count) for count in wins])
 
     def binomial(share: float) -> FloatArray:
-        return np.asarray(ways * share**wins * (1 - share) ** (games - wins))
+        return np.asarray(combinations * share**wins * (1 - share) ** (games - wins))
 
     # The distribution of the wins in a block, under each alternative of the module docstring.
     independent = binomial(h1)

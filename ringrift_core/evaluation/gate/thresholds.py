@@ -54,8 +54,9 @@ DEFAULT_THRESHOLDS = GateThresholds()
 TWO_PLAYER_RULES = (
     MatchupTestSpec(OpponentRole.RANDOM, h0=DEFAULT_THRESHOLDS.random, h1=0.92, cap=300, needs=PassRule.PROOF),
     MatchupTestSpec(OpponentRole.HEURISTIC, h0=DEFAULT_THRESHOLDS.heuristic, h1=0.68, cap=400, needs=PassRule.PROOF),
-    # The solver alone beats both opponents above. NO_NET is not enough to expose that: random weights are a random
-    # style of play, and some styles beat a uniform evaluator nine times in ten.
+    # The turn solver alone beats random and the heuristic, so even an untrained net can pass the two tests above.
+    # NO_NET alone does not catch such a net: random weights amount to a random style of play, and some styles beat a
+    # uniform evaluator nine times in ten.
     MatchupTestSpec(OpponentRole.NO_SOLVER, h0=0.60, h1=0.68, cap=400, needs=PassRule.PROOF),
     MatchupTestSpec(OpponentRole.NO_NET, h0=0.60, h1=0.68, cap=400, needs=PassRule.PROOF),
     MatchupTestSpec(OpponentRole.CHAMPION, h0=DEFAULT_THRESHOLDS.champion, h1=0.55, cap=2000, needs=PassRule.PROOF),
@@ -90,12 +91,12 @@ def alpha_for_nth_candidate(candidate: int, alpha: float = ALPHA) -> float:
 
 def _scale_to_player_count(rule: MatchupTestSpec, h0: float, players: int) -> MatchupTestSpec:
     """Move a two-player rule to the threshold `h0`, and convert it to a game with this many players."""
-    low = to_multiplayer_win_rate(h0, players)
+    scaled_h0 = to_multiplayer_win_rate(h0, players)
     # Keep the rule's ratio between the odds of H1 and H0.
     odds = h0 / (1 - h0) * (rule.h1 / (1 - rule.h1)) / (rule.h0 / (1 - rule.h0))
-    high = to_multiplayer_win_rate(odds / (1 + odds), players)
-    if not low < high < 1:
+    scaled_h1 = to_multiplayer_win_rate(odds / (1 + odds), players)
+    if not scaled_h0 < scaled_h1 < 1:
         raise InvalidArgumentError(
             f"{rule.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"
         )
-    return MatchupTestSpec(rule.opponent, low, high, rule.cap, rule.needs)
+    return MatchupTestSpec(rule.opponent, scaled_h0, scaled_h1, rule.cap, rule.needs)

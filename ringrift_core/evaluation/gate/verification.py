@@ -40,8 +40,8 @@ def check_match(match: StoredMatch) -> None:
                 raise StorageError(f"{location}: opening {number} was already used in this match")
 
     for first in range(0, len(match.games), GAMES_AT_ONCE):
-        part = match.games[first : first + GAMES_AT_ONCE]
-        faults = find_replay_faults(match.config_key, part, book)
+        games = match.games[first : first + GAMES_AT_ONCE]
+        faults = find_replay_faults(match.config_key, games, book)
         if faults:
             row = min(faults)
             raise StorageError(f"game {first + row} does not match its record: {faults[row]}")
@@ -119,6 +119,7 @@ def find_replay_faults(key: str, games: tuple[StoredGame, ...], book: OpeningBoo
         try:
             batch.apply([games[row].decisions[i] for row in rows], rows)
         except RulesError:
+            # Some decision in the batch is illegal. Retry game by game to find out which.
             _apply_and_record_illegal(batch, games, rows, i, faults)
 
     endings = _endings_of_finished_games(batch, games)

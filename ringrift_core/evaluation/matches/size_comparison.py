@@ -31,10 +31,11 @@ from ringrift_core.players.search_player import SearchPlayer
 
 TIMED_GAMES = 128  # games searched at once while a CPU is timed, unless a net's batch is larger
 TIMED_DECISIONS = 6  # decisions timed per player; the first does not count
-TIMED_BATCHES = 12  # batches timed per size on a GPU; the fastest counts, since other work only slows them
+TIMED_BATCHES = 12  # batches timed per batch size on a GPU; the fastest counts, since other work only slows them
 COST_RATIO_MAX = 16  # bounds time and memory after a disturbed measurement; neighbouring sizes differ by less
 STAGES = (0.25, 0.5, 1.0)  # shares of the games after which a contest may end
-EARLY_WIN_Z = 3.0  # Haybittle-Peto boundary: so strict that the final test keeps its level
+# Haybittle-Peto boundary for stopping early. It is so strict that the final test keeps its significance level.
+EARLY_WIN_Z = 3.0
 SHORT_GAMES = 200  # length of the match at equal simulations
 SHORT_SIMS = 16  # simulations per decision in that match
 
@@ -56,14 +57,14 @@ class TimeRecordingPlayer(SearchPlayer):
 
     def __init__(self, net: NamedEvaluator, rng: np.random.Generator) -> None:
         super().__init__(net.name, net.evaluator, NET_SIMS, rng)
-        self.times_s: list[float] = []  # seconds for each game
+        self.times_s: list[float] = []  # one entry per call of `choose`: its duration divided by its games
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """The best decision of each game, [k]."""
-        began = perf_counter()
-        chosen = super().choose(batch, rows)
-        self.times_s.append((perf_counter() - began) / len(rows))
-        return chosen
+        started_at = perf_counter()
+        decisions = super().choose(batch, rows)
+        self.times_s.append((perf_counter() - started_at) / len(rows))
+        return decisions
 
 
 def play_equal_time(
@@ -79,21 +80,23 @@ def play_equal_time(
 
     The match ends after any of the `stages`, which are shares of the games, if it `can_stop_early`.
     """
-    options = (equal_time_sims(key, one, variant, seed, beat) for variant in _precision_variants(other, one))
-    sims = min(options, key=lambda pair: pair[0] / pair[1])
+    # Time `other` in each usable precision, and take the simulation counts that favour it most.
+    sims_pairs = (equal_time_sims(key, one, variant, seed, beat) for variant in _precision_variants(other, one))
+    sims = min(sims_pairs, key=lambda pair: pair[0] / pair[1])
     players = _create_players(key, [(one, sims[0]), (other, sims[1])], seed)
     openings, _ = choose_openings(key, games, seed)
+
     blocks = np.zeros(key.players + 1, np.int64)
     for end in sorted({ceil(stage * len(openings)) for stage in stages}):
         blocks += play_match(key, players, openings[blocks.sum() : end], beat).blocks()
         if can_stop_early(blocks.tolist()):
             break
-    share, played = win_rate_and_games(blocks.tolist())
-    return EqualTimeResult(share, sims, played, design_effect(blocks.tolist()))
+    share, games_played = win_rate_and_games(blocks.tolist())
+    return EqualTimeResult(share, sims, games_played, design_effect(blocks.tolist()))
 
 
 def win_rate_and_games(blocks: Sequence[int]) -> tuple[float, int]:
-    """The share of games won and their number; blocks[k]: openings with k of P games won, [P + 1]."""
+    """Return the win rate and the number of games. `blocks[k]` counts the blocks with k of P games won."""
     games = sum(blocks) * (len(blocks) - 1)
     return sum(won * count for won, count in enumerate(blocks)) / games, games
 
@@ -106,23 +109,28 @@ def can_stop_early(blocks: Sequence[int]) -> bool:
 
 
 def significant_win_rate(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
-    """The share of wins that shows a net to be stronger: a one-sided score test, by default at 2.5 %."""
-    even = 1 / players
-    return even + z * sqrt(effect * even * (1 - even) / games)
+    """Return the win rate that shows a net to be stronger in a one-sided score test, by default at the 2.5 % level."""
+    even_share = 1 / players
+    return even_share + z * sqrt(effect * even_share * (1 - even_share) / games)
 
 
 def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[NamedEvaluator]:
-    """A net as it is, and in its rival's precision if that differs and is accurate enough for it.
+    """Yield the net, and then a copy in its rival's precision if that differs and is accurate enough.
 
-    A disturbed measurement can have chosen a slow precision for it. The rival must not win by that: nets never shrink.
+    A disturbed tuning measurement may have given the net a slow precision. The rival must not win for that reason,
+    because the switch to a larger net is never undone.
     """
     yield net
-    own = net.evaluator
-    other = rival.evaluator
-    if not isinstance(own, NetEvaluator) or not isinstance(other, NetEvaluator) or own.dtype == other.dtype:
+    evaluator = net.evaluator
+    rival_evaluator = rival.evaluator
+    if (
+        not isinstance(evaluator, NetEvaluator)
+        or not isinstance(rival_evaluator, NetEvaluator)
+        or evaluator.dtype == rival_evaluator.dtype
+    ):
         return
-    if choose_safe_dtype(own.net, own.device, other.dtype) == other.dtype:
-        yield replace(net, evaluator=replace(own, dtype=other.dtype))
+    if choose_safe_dtype(evaluator.net, evaluator.device, rival_evaluator.dtype) == rival_evaluator.dtype:
+        yield replace(net, evaluator=replace(evaluator, dtype=rival_evaluator.dtype))
 
 
 def is_weaker_at_equal_sims(
@@ -144,19 +152,23 @@ def _create_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]],
 def equal_time_sims(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
 ) -> tuple[int, int]:
-    """Simulations that take both nets equally long: NET_SIMS for the slower one, as in a gauntlet."""
-    on_gpu = [net.evaluator for net in (one, other) if net.on_gpu and isinstance(net.evaluator, NetEvaluator)]
-    costs = _time_gpu_batches(on_gpu, beat) if len(on_gpu) == 2 else _time_searches(key, (one, other), seed, beat)
+    """Return the simulation counts that take both nets equally long. The slower one gets NET_SIMS, as in a gauntlet."""
+    gpu_nets = [net.evaluator for net in (one, other) if net.on_gpu and isinstance(net.evaluator, NetEvaluator)]
+    costs = _time_gpu_batches(gpu_nets, beat) if len(gpu_nets) == 2 else _time_searches(key, (one, other), seed, beat)
     first, second = (round(NET_SIMS * min(max(costs) / cost, COST_RATIO_MAX)) for cost in costs)
     return first, second
 
 
 def _time_searches(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, beat: Callable[[], None]) -> list[float]:
-    """Seconds per decision. The nets take turns on the same positions, so other load slows them down alike."""
+    """Measure each net's seconds per decision.
+
+    The nets take turns on the same positions, so other load slows them down alike.
+    """
     players = [TimeRecordingPlayer(net, np.random.default_rng([seed, 2])) for net in nets]
     games = max(TIMED_GAMES, *(net.batch for net in nets))
     batch = GameBatch.start(key, games)
     play_openings(batch, choose_openings(key, games * key.players, seed)[0])
+
     for _ in range(TIMED_DECISIONS):
         batch.advance()
         active = np.flatnonzero(~batch.over)
@@ -174,16 +186,17 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
     The difference between two batch sizes leaves out what every call costs: kernel launches, and the wait for programs
     that do not pause. The nets take turns, so a disturbance affects both.
     """
-    added, calls = zip(*map(_build_timing_calls, evaluators), strict=True)
+    extra_positions, calls = zip(*map(_build_timing_calls, evaluators), strict=True)
     times_s = np.zeros((TIMED_BATCHES, len(evaluators), 2))
     with pause_other_gpu_jobs():
         for repeat, net, size in np.ndindex(times_s.shape):
-            began = perf_counter()
+            started_at = perf_counter()
             calls[net][size]()
-            times_s[repeat, net, size] = perf_counter() - began
+            times_s[repeat, net, size] = perf_counter() - started_at
             beat()
+
     full_s, double_s = times_s.min(axis=0).T
-    costs: list[float] = ((double_s - full_s) / added).tolist()
+    costs: list[float] = ((double_s - full_s) / extra_positions).tolist()
     if min(costs) > 0:
         return costs
     logger.warning("the GPU's speed varies too much to time the nets; comparing their operation counts instead")

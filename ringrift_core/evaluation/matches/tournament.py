@@ -95,8 +95,8 @@ def _play_pairing(
     book: OpeningBook | None,
     now: Callable[[], datetime],
 ) -> StoredMatch:
-    rivals = {agent.identity.id: agent for agent in pairing}
-    players = {name: agent.player(_agent_rng(tournament.seed, name, openings)) for name, agent in rivals.items()}
+    agents_by_id = {agent.identity.id: agent for agent in pairing}
+    players = {name: agent.player(_agent_rng(tournament.seed, name, openings)) for name, agent in agents_by_id.items()}
     result = play_match(tournament.key, [players[agent.identity.id] for agent in pairing], openings)
     identities = [agent.identity for agent in pairing]
     return to_stored_match(result, identities, book=book, seed=tournament.seed, purpose=PURPOSE, now=now())

@@ -149,11 +149,11 @@ def format_compact(value: float) -> str:
 
 
 def _x_scale(curve: LearningCurve) -> AxisScale:
-    places = [point.x for point in curve.points]
+    x_values = [point.x for point in curve.points]
     start = LEFT_PX + INSET_PX
     end = RIGHT_PX - INSET_PX
     by_version = curve.axis is CurveXAxis.VERSION
-    return padded_axis(places, start, end, 0.0) if by_version else axis_from_zero(places, start, end)
+    return padded_axis(x_values, start, end, 0.0) if by_version else axis_from_zero(x_values, start, end)
 
 
 def _subheading(curve: LearningCurve) -> str:
@@ -226,8 +226,8 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     parts += [_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()]
 
     # A horizontal line at the Elo of each reference player.
-    labels = spread_label_positions([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
-    for (name, elo), label in zip(curve.baselines, labels, strict=True):
+    label_ys = spread_label_positions([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
+    for (name, elo), label_y in zip(curve.baselines, label_ys, strict=True):
         css = next(
             css_class for css_class, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name
         )
@@ -235,7 +235,7 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         parts.append(
             f"<g class='{css}'><line class='level' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' opacity='.75'/>"
-            f"{_svg_text(RIGHT_PX + 8, label + 4, f'{name} {elo:.0f}', 'own')}</g>"
+            f"{_svg_text(RIGHT_PX + 8, label_y + 4, f'{name} {elo:.0f}', 'own')}</g>"
         )
 
     marks = [
@@ -262,14 +262,15 @@ def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         rows.append((f"games, {CLASSES[number]}", games, CLASSES[number]))
     rows.append(("games, all", [f"{point.games:,}" for point in points], "faint"))
 
-    places = [x_scale.to_px(point.x) for point in points]
+    x_positions = [x_scale.to_px(point.x) for point in points]
     parts = []
     for line, (label, labels, css) in enumerate(rows):
         y = STRIP_PX + LINE_PX * line
         text_css = "own" if css in CLASSES else css
-        visible_points = _labels_that_fit(places, [LETTER_PX * len(text) for text in labels])
+        visible_points = _labels_that_fit(x_positions, [LETTER_PX * len(text) for text in labels])
         numbers = [
-            _svg_text(places[point], y, labels[point], text_css, anchor="middle", size=11) for point in visible_points
+            _svg_text(x_positions[point], y, labels[point], text_css, anchor="middle", size=11)
+            for point in visible_points
         ]
         heading = _svg_text(LEFT_PX - 8, y, label, text_css, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
@@ -295,11 +296,11 @@ def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """Ticks and name of the x axis, which both panels share."""
     ticks = [tick for tick in x_scale.ticks() if curve.axis is CurveXAxis.EVALUATIONS or tick == int(tick)]
     labels = [format_compact(tick) if curve.axis is CurveXAxis.EVALUATIONS else f"{tick:.0f}" for tick in ticks]
-    places = [x_scale.to_px(tick) for tick in ticks]
+    x_positions = [x_scale.to_px(tick) for tick in ticks]
 
     parts = []
-    for number in _labels_that_fit(places, [LETTER_PX * len(label) + 8 for label in labels]):
-        x = places[number]
+    for number in _labels_that_fit(x_positions, [LETTER_PX * len(label) + 8 for label in labels]):
+        x = x_positions[number]
         parts += [
             f"<line class='grid' x1='{x:.1f}' y1='{low + 0.5}' x2='{x:.1f}' y2='{high}'/>"
             for low, high in (SHARES_PX, ELO_PX)

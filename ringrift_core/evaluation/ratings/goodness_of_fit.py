@@ -171,6 +171,7 @@ def _count_cyclic_triads(games: _FinishPlaceArrays, agents: int) -> tuple[int, i
     share of the pairs of seats in which one agent was ahead of the other.
     """
 
+    # Compute scores[a, b]: the number of games in which agent a finished ahead of agent b, with ties as one half.
     is_same_agent = games.agents[:, :, None] == games.agents[:, None, :]
     copies = is_same_agent.sum(axis=2)
     ahead = games.places[:, :, None] < games.places[:, None, :]

@@ -32,9 +32,9 @@ PRECISION_OF_A_DRAW = 0.25  # curvature of the log likelihood of one game betwee
 class AnchorConnectivity(StrEnum):
     """How games connect an agent to the anchor or, if that did not play, to the agent with the most games."""
 
-    MEASURED = "measured"  # a chain of wins leads there and one leads back
-    ONE_SIDED = "one-sided"  # games lead there, but wins only one way: the distance depends on the prior
-    UNCONNECTED = "unconnected"  # no games lead there: the rating is a guess
+    MEASURED = "measured"  # chains of wins lead from the agent to the anchor and back
+    ONE_SIDED = "one-sided"  # wins do not connect them in both directions, so the Elo gap depends on the prior
+    UNCONNECTED = "unconnected"  # no chain of games connects them, so the rating is a guess
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,7 +109,7 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
     nets = _pick_one_agent_per_net(tally)
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
-    axis, places = _x_positions(nets)
+    axis, x_values = _x_positions(nets)
     rating_by_id = {rating.agent: rating for rating in ratings.ratings()}
     points = [
         LearningCurvePoint(
@@ -122,7 +122,7 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
             link=rating_by_id[net.id].link,
             shares=tuple(_win_rate_against(tally, net.id, reference.agent) for reference in REFERENCES),
         )
-        for net, place in zip(nets, places, strict=True)
+        for net, place in zip(nets, x_values, strict=True)
     ]
     points.sort(key=lambda point: (point.x, point.agent.version or 0, point.agent.id))
     return LearningCurve(tally, axis, tuple(points), ratings.is_anchored, _reference_elos(ratings))
@@ -131,11 +131,11 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
 def _pick_one_agent_per_net(tally: GameTally) -> list[MatchAgent]:
     """Choose the agents that stand for the nets: those with the gate's settings, else the one with the most games.
 
-    A net that has played with two versions has two points, so the gain from the search is a vertical step.
+    A net that has played with both search versions has two points, so the gain from the search is a vertical step.
     """
     games = tally.games_by_agent()
     nets = [agent for agent in tally.agents.values() if agent.version is not None]
-    # this ladder rung is not from the run
+    # Leave out this bundled net: it is a rung of the ladder, and was not trained here.
     nets = [agent for agent in nets if agent.name.partition(":")[0] != EXPERT_V2]
     # Sort the preferred agent of each net last, so that it wins in the dictionary.
     nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, games[agent.id], agent.id))

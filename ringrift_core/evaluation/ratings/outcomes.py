@@ -87,10 +87,10 @@ class GameTally:
 
 def tally_by_config(matches: Iterable[StoredMatch]) -> dict[str, GameTally]:
     """The tally of each configuration, by config key."""
-    counts: dict[str, _TallyBuilder] = {}
+    builders: dict[str, _TallyBuilder] = {}
     for match in matches:
-        counts.setdefault(match.config_key, _TallyBuilder()).add_match(match)
-    return {key: counts[key].build(ConfigKey.parse(key)) for key in sorted(counts)}
+        builders.setdefault(match.config_key, _TallyBuilder()).add_match(match)
+    return {key: builders[key].build(ConfigKey.parse(key)) for key in sorted(builders)}
 
 
 def tally_one_config(matches: Iterable[StoredMatch], key: ConfigKey) -> GameTally:

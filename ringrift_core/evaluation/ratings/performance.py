@@ -12,7 +12,8 @@ from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rat
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
 
-# Beyond 85 %, a result depends on how the weaker side loses rather than on the distance between the players.
+# The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
+# rather than on the gap.
 DISTANCE_MAX = win_rate_to_elo(0.85)
 NEAREST = 2  # a net is rated against this many opponents, those nearest to it in Elo
 SEARCH_RANGE_ELO = 2000.0
@@ -50,8 +51,8 @@ def rate_against_nearest(
 ) -> EloEstimate:
     """Play `first`, and then the opponents nearest to the running estimate, until each has had `games` games.
 
-    `play_more` plays a chunk against an opponent, and returns the block counts of all games against it. So a wrong
-    guess costs one chunk.
+    `play_more` plays a chunk against an opponent, and returns the block counts of all games against it. The estimate is
+    updated after each chunk, so choosing an opponent from a wrong estimate costs only one chunk.
     """
     scores: dict[str, Score] = {}
     wanted = [first]

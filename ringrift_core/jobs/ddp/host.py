@@ -1,8 +1,8 @@
 """The job of a run that may have DDP helpers: restarts torchrun from the checkpoint whenever the group changes.
 
-A failure in a group never fails the job. The run continues with the helpers that still respond, or else alone, where a
-fault of this machine shows again. torchrun's own elastic mode does not fit: it may give rank 0 to a machine that does
-not have the run's files.
+A failure in a group never fails the job. The run continues with the helpers that still respond, or else alone; if this
+machine was at fault, the error then recurs and fails the job. torchrun's own elastic mode is not suitable, because it
+may give rank 0 to a machine that does not have the run's files.
 """
 
 from pathlib import Path
@@ -217,7 +217,8 @@ class DdpHostSupervisor:
         membership.read_heartbeats()
         for key, status in [*membership.helpers.items()]:
             if status.has_left:
-                if key not in self._members or membership.is_silent(key):  # until then, rank 0 may be saving
+                # Keep a member that has left until it times out, because rank 0 may still be saving.
+                if key not in self._members or membership.is_silent(key):
                     membership.remove(key)
             elif membership.is_silent(key):
                 self._drop_helper(key, f"it has not responded in the trusted network for {LOST_S:g} s")

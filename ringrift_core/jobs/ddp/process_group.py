@@ -35,7 +35,8 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     spans_machines = spec.group is not None and local_rank.world_size < int(environment["WORLD_SIZE"])
 
     try:
-        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `CollectiveStopVote` counts on CPUs
+        # gloo is needed even with GPUs, because `CollectiveStopVote` reduces CPU tensors.
+        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")
         _keep_group_until_exit()
         rank = Rank(dist.get_rank(), dist.get_world_size(), local_rank if spans_machines else None)
         if spec.batch % rank.world_size and spec.group is None:

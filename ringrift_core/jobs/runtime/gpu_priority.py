@@ -24,8 +24,9 @@ LEASE_STEPS = 4  # a lease lasts this many times as long as the last step took
 LEASE_MIN_S = 0.25
 LEASE_MAX_S = 30.0
 DRAIN_S = 0.25  # time for other processes to finish the batches that they have begun
-REST_RATIO = 4  # beside a run, matches rest this many times as long as they compute
-REST_MAX_S = 30.0  # a longer unit of work was spent loading or compiling, not on the GPU
+REST_RATIO = 4  # during a training run, matches pause this many times as long as they compute
+# The longest pause. A unit of work that would need a longer one was spent loading or compiling, not on the GPU.
+REST_MAX_S = 30.0
 
 # Suffixes of a GPU's files.
 TRAINING = "training"  # the lease of a training run
@@ -175,8 +176,9 @@ def _try_lock(path: Path) -> IO[bytes] | None:
 class GpuYieldThrottle:
     """Wraps the `stopped` callback of a job that plays matches, or trains in the background.
 
-    Beside a run, all such jobs together compute for a fifth of the time: they take turns under a lock, which each
-    holds for one unit of work and the rest after it. The unit during which a run begins is followed by a rest too.
+    During a training run, all such jobs together compute for a fifth of the time. They take turns under a lock: each
+    holds it for one unit of work and the pause that follows. A job also pauses after a unit of work during which a
+    training run has begun.
     """
 
     def __init__(self, stopped: Callable[[], bool]) -> None:

@@ -24,7 +24,8 @@ class SelfplayProcessQuota:
         self._window_at: float | None = None
         self._steps = 0
         self._alone_s = deque[float](maxlen=BASELINE_WINDOWS)  # recent step times without selfplay
-        self._credit_s = 0.0  # how far the run is ahead of its target; pays for trying one process too many
+        # How far the run is ahead of its target speed. This covers the time lost by trying one process too many.
+        self._credit_s = 0.0
 
     def record_training_step(self, now: float) -> None:
         """Count a step that begins at `now`, in seconds."""

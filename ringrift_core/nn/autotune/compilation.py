@@ -35,8 +35,8 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {toolchain}"
     with background_heartbeat(beat):
         # `plain` is stored first, so if compiling kills this process, the next ones skip it for a while.
-        choice = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)
-        if choice.compiled:
+        settings = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)
+        if settings.compiled:
             evaluator.enable_compilation()
             evaluator.evaluate(random_positions(net, evaluator.batch))
 

@@ -130,11 +130,11 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     """
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    choice = DETERMINISTIC if deterministic else get_tuned_settings(net, device)
+    settings = DETERMINISTIC if deterministic else get_tuned_settings(net, device)
     may_compile = device.type != CPU and not deterministic
-    fastest = supported_precisions(device)[choice.precision]
+    fastest = supported_precisions(device)[settings.precision]
     dtype = choose_safe_dtype(net, device, fastest)
-    return NetEvaluator(net, device, dtype, choice.batch, may_compile=may_compile, tuned_dtype=fastest)
+    return NetEvaluator(net, device, dtype, settings.batch, may_compile=may_compile, tuned_dtype=fastest)
 
 
 def load_net_into_evaluator(evaluator: NetEvaluator, net: Net) -> None:

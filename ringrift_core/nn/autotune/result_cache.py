@@ -98,7 +98,7 @@ def load_or_measure(
         if meanwhile is not None:
             _write_entry(path, key, (entry or CachedTuning(meanwhile)).after_remeasuring(meanwhile, clock()))
         choice = measure()
-        cuda_devices.release_memory()  # what the largest batch needed
+        cuda_devices.release_memory()  # free the GPU memory that the measurement reserved
         _write_entry(path, key, (entry or CachedTuning(choice)).after_remeasuring(choice, clock()))
         return choice
 

@@ -76,9 +76,9 @@ def measure_throughput(
     first_call = warm_up or once
     first_call()
 
-    passes: list[float] = []
-    while sum(passes) < (SHORT_S if len(passes) >= PASSES_MIN else LONG_S):
+    durations_s: list[float] = []
+    while sum(durations_s) < (SHORT_S if len(durations_s) >= PASSES_MIN else LONG_S):
         started = perf_counter()
         once()
-        passes.append(perf_counter() - started)
-    return positions / min(passes)
+        durations_s.append(perf_counter() - started)
+    return positions / min(durations_s)

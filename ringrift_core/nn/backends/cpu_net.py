@@ -18,7 +18,8 @@ from ringrift_core.nn.kernels.arrays import BIAS, CELL, LANDING, NONE, PLANE, Po
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
 
-FP32_BATCH_MIN = LANES // 4  # smallest batch worth running in fp32, where it takes as long as LANES positions
+# The smallest batch worth running in our fp32 kernels, where even a small batch takes as long as LANES positions.
+FP32_BATCH_MIN = LANES // 4
 
 
 class CpuNet:
@@ -44,14 +45,15 @@ class CpuNet:
         """Evaluate positions, without score and ownership."""
         net = self._net
         count = len(inputs.counts)
-        vector = net.stem.encode_globals(inputs.globals)
+        global_features = net.stem.encode_globals(inputs.globals)
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
         logits = np.zeros(len(inputs.ids), np.float32)
         pooled = np.zeros((count, 2 * packing.padded_channels(net)), np.float32)
+
         arrays = (
             inputs.cells.flatten(1).numpy(),
-            packing.pad_channels(net, net.stem.globals(vector), 1).numpy(),
+            packing.pad_channels(net, net.stem.globals(global_features), 1).numpy(),
             offsets,
             *(tensor.numpy() for tensor in (inputs.ids, inputs.member_of, inputs.member_cell)),
             logits,
@@ -61,7 +63,7 @@ class CpuNet:
         forward.run_forward_pass(self._trunk, self._quantized, self._policy, self._scratch, *kernel_args)
 
         pooled_features = packing.trim_channels(net, torch.from_numpy(pooled))
-        win = net.win(net.summary(pooled_features, vector))
+        win = net.win(net.summary(pooled_features, global_features))
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 

@@ -34,13 +34,17 @@ class CpuTrainingNet(nn.Module):
         """Evaluate positions, as the net does."""
         net = self.net
         matrices = packing.PackedMatrices()
-        vector = net.stem.encode_globals(inputs.globals)
+        global_features = net.stem.encode_globals(inputs.globals)
         _, biases = packing.pack_residual_blocks(net, matrices)
         weights = packing.cell_embedding_table(net), torch.cat(matrices.parts), biases
-        shift = packing.pad_channels(net, net.stem.globals(vector), 1)
+        shift = packing.pad_channels(net, net.stem.globals(global_features), 1)
         cells, pooled = TrunkAutogradFunction.apply(self._layout, inputs.cells.flatten(1), shift, *weights)  # type: ignore[no-untyped-call]
         return net.heads(
-            packing.trim_channels(net, cells), packing.trim_channels(net, pooled), vector, inputs, auxiliary=auxiliary
+            packing.trim_channels(net, cells),
+            packing.trim_channels(net, pooled),
+            global_features,
+            inputs,
+            auxiliary=auxiliary,
         )
 
 
@@ -162,6 +166,7 @@ class TrunkAutogradFunction(torch.autograd.Function):
         split_batch_over_threads(work, len(activations))
         layout.spare = [activations]
 
+        # Add up the gradients of all threads. Those of the biases also have one entry per SIMD lane.
         totals = [torch.from_numpy(np.sum(grads, 0)) for grads in zip(*partials, strict=True)]
         table_grad, matrix_grad, bias_grad = totals
         bias_grad = bias_grad.view(*biases.shape, LANES).sum(2)

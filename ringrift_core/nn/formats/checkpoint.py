@@ -30,7 +30,8 @@ from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 CHECKPOINT_BYTES_MAX = 1 << 30
-# By how much a declared net may exceed its file. A small file must not make its reader allocate the largest net.
+# The most by which the declared size of a net's weights may exceed the size of its file. This keeps a small file from
+# making its reader allocate a huge net.
 MISSING_BYTES_MAX = 1 << 28
 UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net was trained
 ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # texts of torch's RuntimeError when memory runs out
@@ -181,10 +182,10 @@ def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
 def _describe_wrong_content(stored: object) -> str:
     if not isinstance(stored, dict):
         return f"it contains a value of type {type(stored).__name__}"
-    mark = stored.get("format")
-    if isinstance(mark, str):
-        hint = ", the state of a training run; use the run's candidate.pth" if "train-state" in mark else ""
-        return f"its format is {mark[:QUOTED_CHARS_MAX]!r}{hint}"
+    format_name = stored.get("format")
+    if isinstance(format_name, str):
+        hint = ", the state of a training run; use the run's candidate.pth" if "train-state" in format_name else ""
+        return f"its format is {format_name[:QUOTED_CHARS_MAX]!r}{hint}"
     for weights in (stored, *stored.values()):
         if isinstance(weights, dict) and weights and all(map(torch.is_tensor, weights.values())):
             return (
@@ -197,8 +198,8 @@ def _describe_wrong_content(stored: object) -> str:
 def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
     """Read a checkpoint's fields from a safetensors file, without the library, which nodes do not install."""
     metadata: Any = header.pop("__metadata__", None)
-    mark = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
-    version = checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, mark)
+    format_name = metadata.get("ringrift_format") if isinstance(metadata, dict) else None
+    version = checkpoint_metadata.find_format_version(file_types.EXPORT_FORMATS, format_name)
     if not version:
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
 

@@ -90,7 +90,7 @@ def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | No
 
 
 def find_format_version(formats: Mapping[int, str], mark: object) -> int | None:
-    """The net version whose format has this mark, if there is one."""
+    """Return the net version whose format name is `mark`, or None if there is none."""
     return next((version for version, name in formats.items() if name == mark), None)
 
 

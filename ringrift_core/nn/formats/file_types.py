@@ -38,7 +38,7 @@ SIGNATURES = {
     rb"GGUF": "a GGUF model",
     rb"\s*[{\[]\s*[\"{]": "a JSON file",
 }
-DAMAGE_SIGNATURES = {  # these may also be what is left of a net
+DAMAGE_SIGNATURES = {  # content that may also be a damaged net, rather than another type of file
     rb"\Z": "an empty file; copy or download the net again",
     rb"\0+\Z": "filled with zero bytes; copy or download the net again",
     rb"[^\0-\x08]+\Z": "a text file",

@@ -56,8 +56,8 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     board = Board.of(net.key.board_type)
 
     # The trunk.
-    vector = _add_global_features(graph, net.stem)
-    x = _add_cells_to_grid(graph, _add_stem(graph, net.stem, vector), grid)
+    global_features = _add_global_features(graph, net.stem)
+    x = _add_cells_to_grid(graph, _add_stem(graph, net.stem, global_features), grid)
     for block in net.blocks:
         assert isinstance(block, ResidualBlock)
         x = _add_residual_block(graph, x, block, grid)
@@ -68,7 +68,7 @@ def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
 
     # The heads.
     _add_policy_head(graph, cells, pooled, net.policy, board)
-    hidden = _add_value_features(graph, pooled, vector, net)
+    hidden = _add_value_features(graph, pooled, global_features, net)
     graph.add_node("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
 
     inputs = [

@@ -19,7 +19,8 @@ from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.loading.batch_stream import TrainingSamples, philox_key
 
-SYMMETRIES = 1 << 63  # generator counters with this bit draw symmetries; those of the stream lie below
+# This bit marks the random counters used for symmetries, which keeps them apart from those of the sample stream.
+SYMMETRIES = 1 << 63
 
 BatchArrays = Mapping[str, npt.NDArray[Any]]
 

@@ -29,7 +29,8 @@ LOADER_COMMAND = ("-m", "ringrift_core.training.loader")
 SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
 END_S = 10.0  # how long to wait for a loader to exit after it has closed its pipe
 ERROR_BYTES_MAX = 1 << 16
-LOADERS_MAX = 4  # replaying takes three times as long as encoding, and only one loader encodes for the next steps
+# Replaying takes three times as long as encoding, and only one loader at a time encodes the next batches.
+LOADERS_MAX = 4
 
 
 class LoaderPool:
@@ -76,10 +77,10 @@ class LoaderPool:
         while empty_blocks < stream.blocks:
             loader = self._loaders[turn % self._count]
             start = stream.cursor
-            number = start.batch
+            batch_number = start.batch
             while (slot := loader.wait_for_batch()) >= 0:
-                number += 1
-                stream.cursor = replace(start, batch=number)
+                batch_number += 1
+                stream.cursor = replace(start, batch=batch_number)
                 yield loader.read_batch(slot, self._builder)
             empty_blocks = empty_blocks + 1 if slot == EMPTY_BLOCK else 0
             stream.cursor = stream.next_block_cursor(start)
@@ -179,8 +180,8 @@ class LoaderProcessHandle:
             return StorageError(stderr.rpartition("error: ")[2])
         if code < 0:
             name = signal.Signals(-code).name
-            memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
-            return TrainingError(f"the batch loader was killed by {name}{memory}")
+            memory_hint = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
+            return TrainingError(f"the batch loader was killed by {name}{memory_hint}")
         last_line = stderr.rpartition("\n")[2]
         return TrainingError(f"the batch loader exited with code {code}: {last_line}")
 
@@ -211,8 +212,8 @@ def open_batch_feed(
 
 def in_process_batches(stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int) -> Iterator[Batch]:
     """Yield this rank's batches, preparing them in this process."""
-    for number, samples in enumerate(stream.batches(), start=step):
-        symmetries = builder.draw_step_symmetries(len(samples), stream.seed, number)
+    for step_number, samples in enumerate(stream.batches(), start=step):
+        symmetries = builder.draw_step_symmetries(len(samples), stream.seed, step_number)
         rank_samples = samples if rank.world_size == 1 else samples.select(np.arange(len(samples))[rank.batch_slice])
         arrays = builder.encode(rank_samples, symmetries[rank.batch_slice])
         yield (*builder.to_device(arrays), sample_offsets(arrays))

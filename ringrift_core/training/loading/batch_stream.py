@@ -30,7 +30,8 @@ BLOCK_CELLS = 1 << 22
 BLOCK_BATCHES = 4  # a block has samples for at least this many batches, or is the whole window
 VALIDATION_PARTS = 20  # one game in 20, chosen by its id, is kept for validation
 VALIDATION_SAMPLES = 4_096
-WEIGHT_EVEN = 0.5  # part of the weight that is equal for all samples; the rest is proportional to surprise (KataGo)
+# The share of the sampling weight that is equal for all samples. The rest is proportional to surprise, as in KataGo.
+WEIGHT_EVEN = 0.5
 WEIGHT_MAX = 4.0
 ALL = slice(None)
 REPEATS_MAX = 8  # all copies of a position in a block, as in openings, together weigh at most this many samples
@@ -252,13 +253,13 @@ def td_value_targets(samples: Samples, root_share: float) -> Float32Array:
     np.put_along_axis(winners, samples.agents, samples.win, axis=1)
 
     # Walk backwards through all games at once, starting at the last sample of each.
-    game = samples.row_of[:, 0]
-    indices = np.flatnonzero(np.append(game[1:] != game[:-1], [True]))
+    game_of = samples.row_of[:, 0]
+    indices = np.flatnonzero(np.append(game_of[1:] != game_of[:-1], [True]))
     next_targets = winners[indices]
     while len(indices):
         next_targets = root_share * values[indices] + (1 - root_share) * next_targets
         values[indices] = next_targets
-        has_previous = (indices > 0) & (game[indices - 1] == game[indices])
+        has_previous = (indices > 0) & (game_of[indices - 1] == game_of[indices])
         indices = indices[has_previous] - 1
         next_targets = next_targets[has_previous]
 
@@ -312,5 +313,5 @@ def draw_weighted_indices(samples: TrainingSamples, rng: np.random.Generator) ->
     weights = sampling_weights(samples)
     repeats = np.floor(weights).astype(np.int64)
     repeats += rng.random(len(weights)) < weights - repeats
-    numbers: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), repeats))
-    return numbers
+    indices: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), repeats))
+    return indices

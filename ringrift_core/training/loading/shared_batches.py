@@ -59,10 +59,10 @@ class BufferLayout:
     def from_shapes(cls, shapes: Mapping[str, tuple[str, tuple[int, ...]]]) -> Self:
         """A layout for arrays of these types and shapes."""
         spans = {}
-        first = 0
+        offset = 0
         for name, (dtype, shape) in shapes.items():
-            spans[name] = ArraySpan(dtype, tuple(shape), first)
-            first = ceil(spans[name].end / ALIGNED_BYTES) * ALIGNED_BYTES
+            spans[name] = ArraySpan(dtype, tuple(shape), offset)
+            offset = ceil(spans[name].end / ALIGNED_BYTES) * ALIGNED_BYTES
         return cls(spans)
 
     @cached_property
@@ -95,11 +95,11 @@ class SharedBatchBuffer:
     def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
         """Write a batch. Return its size in bytes."""
         layout = BufferLayout.for_arrays(arrays)
-        first = slot * SLOT_BYTES
-        self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
+        slot_offset = slot * SLOT_BYTES
+        self._write_at(slot_offset, layout.to_json().ljust(HEADER_BYTES))
         for name, span in layout.spans.items():
             content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
-            self._write_at(first + HEADER_BYTES + span.first, content.data)
+            self._write_at(slot_offset + HEADER_BYTES + span.first, content.data)
         return HEADER_BYTES + layout.size_bytes
 
     def read_layout(self, slot: int) -> BufferLayout:

@@ -1,8 +1,8 @@
 """Chooses the shards that a training run reads: all of its replay window, or a part of it. Pure.
 
-The node that trains fetches what this chooses among the shards of the cluster. Then the run chooses among those in its
-folders, and gets the same ones: the position of a shard in the order depends only on this shard, the seed and the
-number of samples ever made, so shards that only one side knows do not change the order of the others.
+The selection runs twice. The training node selects among all shards of the cluster, and fetches the result. The run
+then selects among the shards in its folders, and gets the same ones. This works because a shard's priority depends only
+on the shard itself, the seed and the number of samples ever made, so extra shards do not reorder the others.
 """
 
 import hashlib
@@ -41,7 +41,7 @@ class SelectableShard(Protocol):
 
 
 class SamplingSettings(Protocol):
-    """What the selector needs to know of a run: the task of its job and the spec of its process both have it."""
+    """The settings of a run that the selector needs. Both a training task and a training spec provide them."""
 
     @property
     def seed(self) -> int:
@@ -121,7 +121,7 @@ class ShardSelector:
     ) -> list[Shard]:
         """Take shards, as from `order_by_priority`, until they have enough samples; the result has the newest first.
 
-        Skips those that fail `is_sound`, and those whose games a merged one has taken over.
+        Skips shards that fail `is_sound`, and the parts of a merged shard that is already selected.
         """
         selection = list[Shard]()
         samples = 0

@@ -47,11 +47,11 @@ class ShardValidator:
         yield from pending
 
     def is_usable(self, shard: ScannedShard) -> bool:
-        """Whether a shard is fit, and has a game that the shards before it do not have."""
+        """Whether a shard passed its checks and has at least one game that no previously checked shard has."""
         try:
-            games = self._checks.pop(shard.sha256).result()
-            duplicates = tuple(number for number, game in enumerate(games) if self._check_and_mark_seen(game))
-            if len(duplicates) == len(games):
+            game_ids = self._checks.pop(shard.sha256).result()
+            duplicates = tuple(number for number, game in enumerate(game_ids) if self._check_and_mark_seen(game))
+            if len(duplicates) == len(game_ids):
                 raise StorageError("all its games are also in newer shards")  # noqa: TRY301 - as the other faults
         except StorageError as error:
             self.refused[shard.sha256] = shard.paths[0].name, error_without_path(shard.paths[-1], error)

@@ -1,8 +1,8 @@
 """Commits the window of a training run: the list of shards that it reads (docs/formats/training.md).
 
-shard_selector.py chooses them; here they are checked, and an unusable one is replaced by the next. Samples of the
-heuristic count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the
-same window and seed give the same net.
+shard_selector.py chooses the shards. This module checks them, and replaces an unusable one with the next in order.
+Samples played by the heuristic are used only until nets have generated NET_SAMPLES_MIN. The window lists its shards by
+digest and a run reads exactly those, so the same window and seed give the same net.
 """
 
 import hashlib
@@ -179,15 +179,15 @@ def build_replay_window(
     with ThreadPoolExecutor(cores) as pool:
         validator = ShardValidator(pool, cores)
         ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(choice)))
-        chosen = choice.select_shards(ordered, validator.is_usable)
+        chosen_shards = choice.select_shards(ordered, validator.is_usable)
         pool.shutdown(cancel_futures=True)
 
     refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
-    if not chosen:
+    if not chosen_shards:
         _raise_no_samples(store, key, refused)
-    newest = chosen[0].manifest.header.created_at
+    newest_at = chosen_shards[0].manifest.header.created_at
     if age_max is not None:
-        _check_age(key, now - newest, age_max)
+        _check_age(key, now - newest_at, age_max)
 
     # If samples were made beyond those scanned, extrapolate the totals from the chosen shards alone: how many
     # others were scanned depends on the number of cores.
@@ -195,15 +195,15 @@ def build_replay_window(
     rows_total = sum(shard.rows for shard in counted_shards)
     if rows_total < rows_made:
         rows_total = rows_made
-        counted_shards = chosen
+        counted_shards = chosen_shards
     counted_games = sum(shard.manifest.counts.games for shard in counted_shards)
     counted_samples = sum(shard.rows for shard in counted_shards)
     return ReplayWindow(
         config_key=str(key),
         rules_digest=RULES_DIGEST,
-        shards=tuple(_to_window_shard(shard, validator.duplicates[shard.sha256]) for shard in chosen),
-        newest_at=newest,
-        oldest_at=chosen[-1].manifest.header.created_at,
+        shards=tuple(_to_window_shard(shard, validator.duplicates[shard.sha256]) for shard in chosen_shards),
+        newest_at=newest_at,
+        oldest_at=chosen_shards[-1].manifest.header.created_at,
         games_total=counted_games * rows_total // counted_samples,
         rows_total=rows_total,
         evaluations_total=_estimate_total_net_evals(counted_shards, rows_total, past),

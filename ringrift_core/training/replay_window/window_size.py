@@ -1,6 +1,7 @@
 """Computes how many of the newest samples a replay window holds."""
 
-# KataGo's power law with its settings for small runs: all samples up to WINDOW_MIN, then a share that shrinks
+# KataGo's power law, with its settings for small runs. The window holds all samples up to WINDOW_MIN, and a shrinking
+# share of them after that.
 WINDOW_MIN = 250_000
 WINDOW_EXPONENT = 0.65
 WINDOW_SCALE = 0.4
@@ -21,9 +22,9 @@ def replay_window_size(total: int) -> int:
 
 
 def recent_window_size(total: int, samples: int) -> int:
-    """Return the largest window for a run of the loop that draws `samples`, when `total` have been made.
+    """Return the window limit for a run that draws `samples` samples, when `total` samples have been made.
 
-    A young net improves so quickly that most of the window comes from much weaker nets. Each sample is drawn as often
-    as with the whole window, but sooner.
+    Early in training the net improves so quickly that most of the full window comes from much weaker nets. With this
+    smaller window, each sample is drawn just as often in total, but sooner after it was played.
     """
     return max(RECENT_MIN, samples, int(RECENT_SHARE * total))
