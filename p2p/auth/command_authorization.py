@@ -28,7 +28,7 @@ ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # the roles that an
 CLOCK_SKEW_MAX_S = 60.0
 # The highest plausible rate of an audited guest: several times what eight GPUs make with the smallest net.
 SAMPLES_PER_S_MAX = 500_000
-COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
+COUNT_SLACK_S = 10.0  # allows for shards of the same second that are reported in two separate counts
 
 RightCheck = Callable[[Any, str, ClusterState], bool]
 _JobStep = commands.MarkJobStarted | commands.Complete | commands.Fail | commands.RequeueJob
@@ -84,7 +84,7 @@ def _check_guest_game_count(
 def _can_take_role(payload: commands.TakeRole, node: str, state: ClusterState) -> bool:
     """Allow a trusted node to take one of ROLES for itself, without a term.
 
-    A guest gets no say in what is spent or stored. A term would override the lease of another node.
+    Guests must not control spending or storage. A command with a term would override another node's lease.
     """
     return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
 

@@ -1,4 +1,4 @@
-"""Announces that certificates and tokens expire. Pure: `now` is unix seconds."""
+"""Warns about certificates and tokens that are about to expire. Pure: `now` is unix seconds."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -11,7 +11,8 @@ from managers.state.records.tokens import GuestInvitation, ViewToken
 
 DAY_S = 86_400
 NOTICE_S = 14 * DAY_S
-LONG_LIVED_S = 31 * DAY_S  # a view token that lasts longer probably serves a program, which its expiry breaks
+# A view token that lasts longer is probably used by a program, which will break when the token expires.
+LONG_LIVED_S = 31 * DAY_S
 RENEW = "renew it and replace its file; the new one is loaded without a restart"
 
 

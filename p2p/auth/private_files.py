@@ -16,7 +16,7 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file, fsync_folder
 
-OTHERS = 0o077  # bits of a mode that are not the owner's
+OTHERS = 0o077  # the permission bits of the group and of all other users
 EXPOSED_ADVICE = "create a new one, or run chmod 600 on it if nobody has read it; mount a secret with mode 0440"
 
 logger = logging.getLogger(__name__)
@@ -89,8 +89,8 @@ def remove_group_access(path: Path, folder: Path) -> None:
 def create_private_file(path: Path, content: bytes) -> bool:
     """Create a file that only this user can read, completely or not at all.
 
-    Returns False if the file exists already. StorageError on a file system without hard links: such a file system has
-    no file owners either.
+    Returns False if the file already exists. Raises StorageError if it cannot be written, which includes file systems
+    without hard links; these have no file owners either.
     """
     temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
     try:

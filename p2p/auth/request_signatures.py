@@ -256,28 +256,28 @@ class _ReplayCache:
     def record_nonce(self, envelope: SignatureEnvelope, now: float) -> Refusal | None:
         """Remember the nonce of a call. Returns a refusal for a wrong date, a replay or a full cache."""
         timestamp = float(envelope.timestamp)
-        calls = self._senders.get(envelope.sender)
-        if calls is not None:
-            self._drop_expired(calls, now)
+        sender_nonces = self._senders.get(envelope.sender)
+        if sender_nonces is not None:
+            self._drop_expired(sender_nonces, now)
 
         # A call from the time whose nonces are forgotten could be a replay.
-        forgotten_until = max(self._since, 0.0 if calls is None else calls.dropped_until)
+        forgotten_until = max(self._since, 0.0 if sender_nonces is None else sender_nonces.dropped_until)
         if abs(timestamp - now) > SKEW_S or timestamp <= forgotten_until:
             text = "the clocks are too far apart, or the call is too old"
             return Refusal("clock_off", 401, text, {"server_time": now})
 
-        if calls is None:
-            calls = self._add_sender(envelope.sender, now)
-            if calls is None:
+        if sender_nonces is None:
+            sender_nonces = self._add_sender(envelope.sender, now)
+            if sender_nonces is None:
                 return Refusal("too_many_senders", 503, "too many nodes have called in the last two minutes; try again")
-        if envelope.nonce in calls.nonces:
+        if envelope.nonce in sender_nonces.nonces:
             return Refusal("replayed", 401, "this call was already received and is rejected as a replay")
-        if len(calls.nonces) >= self._limits.each or not self._has_capacity(calls, now):
+        if len(sender_nonces.nonces) >= self._limits.each or not self._has_capacity(sender_nonces, now):
             return Refusal("too_many_calls", 503, "too many calls in the last two minutes; try again later")
 
-        if len(calls.nonces) >= self._limits.own:
+        if len(sender_nonces.nonces) >= self._limits.own:
             self._shared += 1
-        calls.nonces[envelope.nonce] = timestamp
+        sender_nonces.nonces[envelope.nonce] = timestamp
         self._senders.move_to_end(envelope.sender)
         return None
 
@@ -288,14 +288,14 @@ class _ReplayCache:
             if idle_sender is None:
                 return None
             self._since = max(self._since, self._senders.pop(idle_sender).dropped_until)
-        calls = _SenderNonces()
-        self._senders[sender] = calls
-        return calls
+        sender_nonces = _SenderNonces()
+        self._senders[sender] = sender_nonces
+        return sender_nonces
 
     def _find_idle_senders(self, now: float) -> Iterator[str]:
-        for sender, calls in self._senders.items():
-            self._drop_expired(calls, now)
-            if not calls.nonces:
+        for sender, sender_nonces in self._senders.items():
+            self._drop_expired(sender_nonces, now)
+            if not sender_nonces.nonces:
                 yield sender
 
     def _drop_expired(self, calls: _SenderNonces, now: float) -> None:

@@ -1,7 +1,7 @@
 """SecretReloader: reloads certificates and token files when they change, and keeps the last good ones if that fails.
 
-Files are polled through their links, so it is noticed when Kubernetes or certbot swaps a link. A change must last for
-two polls before it is loaded. This skips a file in the middle of a write, and a certificate that precedes its key.
+Polling follows symbolic links, so it notices when Kubernetes or certbot swaps a link. A change must last for two polls
+before it is loaded. This avoids loading a half-written file, or a new certificate whose key has not arrived yet.
 """
 
 import asyncio

@@ -222,7 +222,8 @@ class ConsensusSwitch(Generic[S, R]):
     def _handle_snapshot(self, version: int, before: S, after: S) -> None:
         """Report that a snapshot has replaced the engine's state.
 
-        An engine that has caught up may also go back to what the other nodes have, so the floor is dropped.
+        Once the engine has caught up with the floor, a snapshot may also take it back to the state of the other nodes.
+        The floor is then dropped, so that it does not hide that state.
         """
         if version >= self._floor_version:
             self._floor_version = 0

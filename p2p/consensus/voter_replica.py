@@ -36,7 +36,7 @@ RESTART_MAX_S = 5.0
 STABLE_RUN_S = 10.0  # after a run of this length the pause starts at its minimum again
 LEADERLESS_S = 2.0  # an election may take this long before `write_problem` reports it
 SILENT_S = 2.0  # a raft process that is silent for this long counts as stuck
-# How long a raft process may take to report its status. That of an earlier control process may have to end first.
+# How long a raft process may take to report its status. It may have to wait for the previous raft process to exit.
 STARTUP_S = 15.0
 STATUS_LISTENERS_MAX = 16
 
@@ -171,7 +171,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
         self._send_to_raft_process(self._peers)
 
     def accept_connection(self, connection: socket.socket) -> None:
-        """Take over a connection that another voter has opened to the node's port. Close it if nobody needs it."""
+        """Pass an incoming voter connection to the raft process, or close it if no such process is running."""
         if self._child is None:
             connection.close()
         else:
@@ -261,7 +261,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             pause_s = backoff_s(pause_s, 1, RESTART_MAX_S)
 
     async def _run_process(self) -> tuple[str, bool]:
-        """Run one raft process, and return how it ended and whether another process was in its way."""
+        """Run one raft process. Returns how it ended, and whether that was because its log's folder was locked."""
         loop = asyncio.get_running_loop()
         try:
             child = await RaftChildProcess.start()

@@ -90,12 +90,12 @@ class FileExchangeContext:
         return self.live_nodes().nodes - {self.node.name}
 
     async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
-        """Fetch a net that is not here.
+        """Fetch a net unless this node has it. Raises FetchError if no node sends it.
 
-        Raises FetchError if no node sends it. Unless the leader broadcasts it, `holder` is tried first, by default its
-        trainer; then the leader, which has submitted and current nets; then those that report holding it; in a small
-        cluster, then all others. A net that a rented machine has trained is requested from rented machines first, to
-        spare the owner's uplink.
+        With the broadcast strategy, the leader is tried first. Otherwise the order is: `holder`, by default the net's
+        trainer; the leader, which has the submitted and current nets; the nodes that list the net; and in a small
+        cluster, all others. A net that a rented machine has trained is requested from rented machines first, to spare
+        the owner's uplink.
         """
         if await asyncio.to_thread(find_local_file, self.node.folder, sha256, "net", game) is not None:
             return
@@ -108,10 +108,10 @@ class FileExchangeContext:
         producer = holder or node_that_trained_net(state, game, sha256)
         likely_holders = [producer, current_leader(state), *self.peers.holders(sha256)]
         is_rented = state.is_rented(likely_holders[0] or self.node.name)
-        rented = choose_rented_net_sources(state, game, likely_holders, others) if is_rented else []
-        if rented:
+        rented_sources = choose_rented_net_sources(state, game, likely_holders, others) if is_rented else []
+        if rented_sources:
             try:
-                await self.fetcher.fetch(sha256, "net", game, rented, strategy=strategy)
+                await self.fetcher.fetch(sha256, "net", game, rented_sources, strategy=strategy)
             except FetchError as error:
                 logger.info("trying all nodes, because no rented machine has sent the net: %s", error)
             else:
@@ -152,13 +152,13 @@ class FileExchangeContext:
         return [ref for ref in local_refs if ref.guest not in self.withdrawn]
 
     def requested_selfplay(self) -> SelfplayJobMatcher:
-        """Return what the selfplay jobs in the state have requested."""
+        """Return a matcher that checks shards against the selfplay jobs in the current state."""
         if self._requested is None or self._requested.state is not self.node.state:
             self._requested = SelfplayJobMatcher(self.node.state)
         return self._requested
 
     async def fetch_shard_player_net(self, manifest: ShardManifest) -> str:
-        """Return the name or the net file of a shard's player, for the reader.
+        """Return the player of a shard: a built-in player's name, or the path of a net, which is fetched if needed.
 
         Raises FetchError if no node has the net.
         """
@@ -173,7 +173,7 @@ class FileExchangeContext:
         for node in nodes:
             try:
                 await self.calls.request(node, "POST", path, body, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
-            except CallError as error:  # versions without the request refuse it
+            except CallError as error:  # this includes older releases, which lack the route
                 logger.info("%s did not copy %s: %s", node, what, error)
             else:
                 return True

@@ -47,7 +47,7 @@ class CatalogueSnapshot:
 
 
 class FileCatalogue:
-    """The files that this node offers. It reads the disk: for any number of threads, but not the event loop's."""
+    """The files that this node offers. Thread-safe, but methods that read the disk must not run on the event loop."""
 
     def __init__(
         self,
@@ -109,7 +109,7 @@ class FileCatalogue:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self.scan_if_stale)
 
     def add_unlisted_file(self, sha256: str, path: Path) -> None:
-        """Serve a file by its digest without listing it, in place of what its path held before."""
+        """Serve a file by its digest without listing it. This replaces any earlier entry for the same path."""
         with self._unlisted_lock:
             self.unlisted = {digest: other_path for digest, other_path in self.unlisted.items() if other_path != path}
             self.unlisted[sha256] = path
@@ -120,7 +120,7 @@ class FileCatalogue:
         """Remember the verified chunks of a downloaded net, so that the next scan need not hash it again."""
         self._verified[sha256] = content
         while len(self._verified) > LISTS_MAX:
-            self._verified.pop(next(iter(self._verified)), None)  # the thread that scans takes them, too
+            self._verified.pop(next(iter(self._verified)), None)  # the scanning thread may just have removed it
 
     def find_path(self, sha256: str) -> Path | None:
         """Return the path of a file that other nodes may fetch, or None when it is not here."""
@@ -129,7 +129,7 @@ class FileCatalogue:
             return path
         if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
             with self._lock:
-                self._scanned_at = -SCAN_S
+                self._scanned_at = -SCAN_S  # forces a scan
         return self.scan_if_stale().paths.get(sha256) or self.shards.find_path(sha256)
 
     def read_chunk_digests(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:

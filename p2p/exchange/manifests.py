@@ -131,7 +131,7 @@ class ManifestDelta:
 
 
 class ManifestChangeLog:
-    """The changes of one list, the latest last."""
+    """The recent changes to a node's list of files, oldest first."""
 
     def __init__(self) -> None:
         self._changes: deque[ManifestDelta] = deque(maxlen=CHANGES_MAX)
@@ -145,18 +145,23 @@ class ManifestChangeLog:
     def delta_since(self, root: str) -> ManifestDelta | None:
         """Return everything that has changed since a list had this root.
 
-        Returns None if that is forgotten, or too much for a page.
+        Returns None if the log does not reach back that far, or if the changes do not fit on one page.
         """
         changes = list(self._changes)
-        new = dict[str, FileRef]()
-        gone = set[str]()
+        added_refs = dict[str, FileRef]()
+        removed_digests = set[str]()
         first = next((i for i in reversed(range(len(changes))) if changes[i].before == root), None)
         if first is None:
             return None
+
         for change in changes[first:]:
-            new |= {ref.sha256: ref for ref in change.new}
-            gone |= set(change.gone)
-            gone -= {ref.sha256 for ref in change.new}
+            added_refs |= {ref.sha256: ref for ref in change.new}
+            removed_digests |= set(change.gone)
+            removed_digests -= {ref.sha256 for ref in change.new}
             for sha256 in change.gone:
-                new.pop(sha256, None)
-        return None if max(len(new), len(gone)) > PAGE_MAX else ManifestDelta(root, tuple(new.values()), tuple(gone))
+                added_refs.pop(sha256, None)
+        return (
+            None
+            if max(len(added_refs), len(removed_digests)) > PAGE_MAX
+            else ManifestDelta(root, tuple(added_refs.values()), tuple(removed_digests))
+        )

@@ -1,14 +1,14 @@
 """PeerManifestCache: tracks the files that the other nodes report holding, with small requests.
 
-A node whose files are unchanged responds with its root digest alone, else with what has changed. If that, added to what
-is known, gives the reported root, nothing more is requested; otherwise the whole list is, page by page. The reports
-only serve as hints where to request a file.
+A node responds with its root digest, and with the changes to its list if there are any. If applying these changes to
+the cached list gives the reported root, nothing more is requested. Otherwise the whole list is fetched, page by page.
+The lists are only hints about where to request a file.
 
 A node polls the manifests of its neighbours all the time; in a small cluster these are all others. It reads further
 ones only when it needs them, as for a training, and forgets them when it has not needed them for a while.
 
-Manifests are bounded, for each node and for all together: of a longer one the newest files are known. Guests may list
-fewer, since other nodes copy what they make.
+The number of cached files is limited, per node and in total. Of a longer manifest, only the newest files are kept. The
+limits for guests are lower, since other nodes copy what guests make.
 """
 
 import asyncio
@@ -108,8 +108,8 @@ class PeerManifestCache:
         self._silent: dict[str, PeerManifest] = {}  # the last manifests of silent nodes
         self._digest_of = digest_of
         self._champions = champions
-        self._digests: dict[str, str] = {}  # as they were when each node was last polled
-        self._skipped: dict[str, int] = {}
+        self._digests: dict[str, str] = {}  # the gossiped digest of each node's files when it was last polled
+        self._skipped: dict[str, int] = {}  # polls skipped in a row, by node
         self._mismatches: dict[str, tuple[int, int]] = {}  # mismatched manifests in a row, and passes since then
         self._backoff: dict[str, int] = {}  # passes in which a slow node is skipped
         self._nodes_by_limits: dict[ManifestLimits, set[str]] = {}  # the other nodes, as of the last refresh
@@ -267,6 +267,7 @@ class PeerManifestCache:
                     logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 
     def _file_limit_for_node(self, node: str) -> int:
+        """Return how many files a node may list: what others leave of the total, but at least an equal share."""
         limits = self._limits_for_node(node)
         peers_with_same_limits = self._nodes_by_limits.get(limits, set()) - {node}
         their_files = _count_files(

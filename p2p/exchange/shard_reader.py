@@ -1,6 +1,6 @@
-"""ShardReaderProcess: has a child process read shards, because a node loads no code that computes.
+"""ShardReaderProcess: checks shards in a child process, so that the node itself never loads the game or a net.
 
-The process is started for the first query and ended when none has come for a while.
+The process starts with the first query, and stops after IDLE_S without one.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")
 RESPONSE_S = 500.0  # timeout of a query; allows for a busy machine, and for compiling the rules the first time
-IDLE_S = 60.0  # merged shards come every few minutes, those of guests all the time
+IDLE_S = 60.0  # outlasts the gaps between the shards of guests, but not the minutes between merged shards
 
 logger = logging.getLogger(__name__)
 

@@ -90,7 +90,7 @@ class PeerFileExchange(FileExchangeContext):
 
     @property
     def manifest_root(self) -> str:
-        """The digest over this node's list of files as of the last scan, which heartbeats carry."""
+        """The digest of this node's list of files as of the last scan. Heartbeats carry it."""
         return self.catalogue.last_scan.root
 
     def awaited_champions(self) -> dict[str, PendingNetDownload]:

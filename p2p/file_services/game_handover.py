@@ -24,7 +24,7 @@ class UnfinishedGameTransfer:
         self._folder = files.node.folder.unfinished
 
     async def send_to_peers(self, nodes: Sequence[str]) -> None:
-        """Give every file to one of these nodes, the first that takes it. What nobody takes stays here."""
+        """Move each file of unfinished games to the first of `nodes` that accepts it. Refused files stay here."""
         for path in await asyncio.to_thread(list_unfinished, self._folder):
             try:
                 sha256 = hashlib.sha256(await asyncio.to_thread(path.read_bytes)).hexdigest()

@@ -167,9 +167,11 @@ class JobInputFetcher:
             if not self._node.state.is_guest(holder) and ref.guest not in self._files.withdrawn:
                 verified[sha256] = holdings
 
-        if job_id.startswith(distillation.JOB_PREFIX):  # it runs on an own node, and would download the whole window
+        # Distillation runs on an own node, which would otherwise download the guests' whole window.
+        if job_id.startswith(distillation.JOB_PREFIX):
             return verified
-        return verified | await self._guest_shards.list_replay_window(game)  # from the players, not the archive
+        # Where a guest has a shard too, fetch it from there rather than from an own node's archive.
+        return verified | await self._guest_shards.list_replay_window(game)
 
     async def _fetch_training_shards(self, task: TrainingTask, locations: Holders) -> None:
         _, errors = await self._fetch_chosen_shards(task.game, ShardSelector.from_run(task), locations)
@@ -179,7 +181,7 @@ class JobInputFetcher:
     async def fetch_replay_window(self, game: str) -> tuple[list[FileRef], list[str]]:
         """Fetch a configuration's whole replay window.
 
-        Returns its shards, and the errors of those that did not come.
+        Returns its shards, and an error message for each shard that could not be fetched.
         """
         locations = await self._find_shard_holders(game) if self._files.live_peers() else {}
         selector = ShardSelector(self._node.state.learner(game).total_data.rows)
@@ -188,6 +190,7 @@ class JobInputFetcher:
     async def _fetch_chosen_shards(
         self, game: str, selector: ShardSelector, locations: Holders
     ) -> tuple[list[FileRef], list[str]]:
+        """Select among local and remote shards, and fetch the missing ones. Returns the selection and the errors."""
         local_refs = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
         remote_refs = {sha256: holdings[0][1] for sha256, holdings in locations.items()}
         all_refs = (remote_refs | local_refs).values()  # there may be 100,000 or more, so a thread sorts them
@@ -218,16 +221,16 @@ class JobInputFetcher:
                 await self._files.peers.refresh(nodes)
 
     async def _fetch_shards(self, game: str, digests: Iterable[str], locations: Holders) -> list[str]:
-        """Fetch shards by their digests, and return what was wrong with those that do not come."""
+        """Fetch shards by their digests, and return an error message for each that could not be fetched."""
         slots = asyncio.Semaphore(AT_ONCE)
         failures = list[str]()
-        by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
+        holder_slots = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
 
         async def fetch(sha256: str) -> None:
             holdings = locations.get(sha256, [])
             holders = holder_names(holdings)
             ref = holdings[0][1] if holdings else None
-            async with by_holder[holders[0] if holders else ""], slots:
+            async with holder_slots[holders[0] if holders else ""], slots:
                 try:
                     if ref is not None and self._files.policy.is_audited_guest(holders[0]):
                         await self._guest_shards.fetch(ref, holders)

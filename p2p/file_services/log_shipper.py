@@ -27,12 +27,13 @@ COPIES = 3
 FAILED_BYTES = 16 << 10
 RUNNING_BYTES = 4 << 10
 TICK_S = 5.0
-INTERVAL_PER_JOB_S = 2.0  # a holder gets one tail of a running job in this time, whatever the cluster's size
+# Each active job adds this to the interval, so that a holder's load does not grow with the cluster.
+INTERVAL_PER_JOB_S = 2.0
 INTERVAL_MIN_S = 10.0
-RARE_KINDS = frozenset({"training", "gauntlet"})  # their number does not grow with the cluster
+RARE_KINDS = frozenset({"training", "gauntlet"})  # the number of these jobs does not grow with the cluster
 FAILURE_WAIT_S = 2.0  # how long sending the tail may delay the report of a failure
 RETRY_MAX_S = 120.0  # longest delay between two attempts
-PENDING_MAX = 16  # failures that wait for a holder, such as a laptop that is asleep
+PENDING_MAX = 16  # most failure logs that may wait for an unreachable holder, such as a sleeping laptop
 CALL_S = 15.0
 ROUND_S = 120.0
 
@@ -94,7 +95,10 @@ class LogShipper:
         return periodic_service("LOG_SHIPPER", TICK_S, self.ship_due_tails, timeout_s=ROUND_S, wake=self._wake)
 
     async def queue_failure_log(self, job: Job, process: str, reason: str) -> None:
-        """Queue the tail of the process that failed, and wait briefly: a failure may get this machine returned."""
+        """Queue the log tail of a failed process, and wait briefly for it to be sent.
+
+        The wait matters on a rented machine, which may be destroyed because of the failure.
+        """
         failure = PendingFailureLog(job, process, reason)
         self._failures = [*self._failures, failure][-PENDING_MAX:]
         self._wake.set()

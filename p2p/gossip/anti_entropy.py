@@ -1,8 +1,8 @@
-"""Synchronizes two neighbours' views of all members: compares digests, then summaries, then versions.
+"""Synchronizes two neighbours' views of all members: compares one digest, then bucket digests, then versions.
 
-Each ping and each ack has a digest over all members. If it differs from a node's own, that node sends its
-`BucketDigests`. The other one responds with a `MemberVersionsInRange` for each part that differs. Then each sends
-what the other lacks.
+Each ping and each ack has a digest over all members. If an ack's digest differs from a node's own, that node sends its
+`BucketDigests`. The other one responds with a `MemberVersionsInRange` for each range that differs. Then each sends what
+the other lacks.
 """
 
 from p2p.gossip import messages
@@ -18,7 +18,7 @@ class AntiEntropy:
         self._timers = links.timers
 
     def handle_digest(self, peer: str, link: GossipLink, digest: int) -> None:
-        """Send the summary to a neighbour whose digest differs, at most once per `sync_interval_s`."""
+        """Send the bucket digests to a neighbour whose digest differs, at most once per `sync_interval_s`."""
         if digest != self._view.digest and self._timers.now - link.compared_at >= self._links.profile.sync_interval_s:
             link.compared_at = self._timers.now
             self._links.send(peer, messages.encode_bucket_digests(self._view.bucket_digests))

@@ -15,7 +15,7 @@ from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_flat_m
 from p2p.gossip.neighbour_links import GossipLinks
 
 PROBES_MAX = 256  # most probes under way at once; further ones are dropped
-NACK_SHARE = 0.8  # after this share of its time, a helper reports that it got no ack
+NACK_SHARE = 0.8  # a helper sends a nack after this fraction of `indirect_s` without an ack
 
 
 @dataclass(slots=True)
@@ -91,7 +91,8 @@ class Prober:
     def _send_ping(self, number: int, probe: PendingProbe) -> None:
         probe.sent_at = self._timers.now
         self._links.send(probe.target, encode_flat_message(Ping(number, self._view.digest)))
-        if probe.target in self._view.suspicions:  # so it can refute that
+        # Tell the target that it is suspected, so that it can refute the suspicion.
+        if probe.target in self._view.suspicions:
             self._links.queue_update(probe.target, probe.target, with_record=False)
 
     def _on_ping_timeout(self, number: int) -> None:
@@ -153,7 +154,7 @@ class Prober:
                 self._links.send(peer, encode_flat_message(PingReq(number, probe.target)))
 
     def on_dial_failed(self, peer: str) -> None:
-        """Continue the probes that waited for a connection to this member: there will be none."""
+        """Stop waiting for a member that cannot be dialled, whether it is the target or a helper of a probe."""
         for number, probe in list(self._probes.items()):
             if probe.target == peer:
                 self._on_ping_timeout(number)

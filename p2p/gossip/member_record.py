@@ -35,7 +35,7 @@ class MemberStatus(IntEnum):
     ALIVE = 0
     SUSPECT = 1
     DEAD = 2
-    LEFT = 3  # it said so itself
+    LEFT = 3  # the member has announced that it left
 
 
 class Dialability(IntEnum):

@@ -114,7 +114,7 @@ class MemberTable:
         return [(run[0] * BUCKET_WIDTH, (run[-1] + 1) * BUCKET_WIDTH - 1) for run in runs]
 
     def _toggle_in_digest(self, member: MemberState) -> None:
-        """Add a member to the digests, or take it out again: both are the same operation."""
+        """Add a member to the digests, or remove it. The digests use XOR, so both are the same operation."""
         node = member.record.node
         epoch, incarnation = member.record.identity
         content = f"{epoch} {incarnation} {member.status is MemberStatus.DEAD} {node}".encode()

@@ -33,8 +33,8 @@ class GossipLink:
     heard_at: float  # when the latest frame came
     # Members with unsent updates, and whether to send their records too.
     pending: dict[str, bool] = field(default_factory=dict)
-    compared_at: float = -inf  # when this node sent its summary
-    listed_at: float = -inf  # when this node responded to the peer's summary
+    compared_at: float = -inf  # when this node last sent its bucket digests
+    listed_at: float = -inf  # when this node last responded to the peer's bucket digests
     round_trip_s: float | None = None  # the smoothed mean of the round trips
     deviation_s: float = 0.0  # the smoothed mean deviation of the round trips
     samples_s: tuple[float, ...] = ()  # the latest round trips
@@ -52,7 +52,7 @@ class GossipLink:
 
 @dataclass(slots=True)
 class NeighbourState:
-    """A member that this node observes."""
+    """The probing and dialling state of one neighbour."""
 
     checked_at: float  # when it was last heard or probed
     dial_at: float  # the earliest time to dial it
@@ -85,7 +85,7 @@ class GossipLinks:
         self.refresh_neighbours()
 
     def adapt_timing_profile(self) -> None:
-        """Choose the profile by the most distant peer. It stays while no connection has enough samples."""
+        """Choose the timing profile for the most distant peer, once some connection has enough round-trip samples."""
         round_trips_s = [min(link.samples_s) for link in self.open.values() if len(link.samples_s) == SAMPLES]
         if round_trips_s:
             self.profile = choose_profile(self.profile, max(round_trips_s))

@@ -107,7 +107,7 @@ class GossipProtocol:
                 self._handle_connected(peer)
             case events.PeerDisconnected(peer):
                 if self._links.on_disconnected(peer) and peer in self._links.neighbours:
-                    self._prober.start_probe(peer)  # a reason to probe, not a verdict
+                    self._prober.start_probe(peer)  # a lost connection alone does not make the peer suspect
             case events.DialFailed(peer):
                 self._links.on_dial_failed(peer)
                 self._prober.on_dial_failed(peer)
@@ -129,7 +129,7 @@ class GossipProtocol:
         self._links.on_connected(peer)
         self._prober.on_connected(peer)
         self._links.queue_update(peer, self._own.node, with_record=True)
-        if self._own.node < peer:  # one of the two begins to compare
+        if self._own.node < peer:  # only one side starts the comparison of member tables
             self._links.send(peer, messages.encode_flat_message(messages.Ping(0, self._view.digest)))
 
     def _handle_frame(self, peer: str, frame: bytes) -> None:
@@ -148,7 +148,8 @@ class GossipProtocol:
             self._revive_presumed_dead()
         self._handle_message(peer, link, message)
         member = self._view.members.get(peer)
-        if member is not None and member.status in SUSPECT_OR_DEAD:  # so it can refute that
+        # Tell the peer its status, so that it can refute it.
+        if member is not None and member.status in SUSPECT_OR_DEAD:
             self._links.queue_update(peer, peer, with_record=False)
 
     def _handle_message(self, peer: str, link: GossipLink, message: messages.Message) -> None:
@@ -224,7 +225,8 @@ class GossipProtocol:
     def _merge_record(self, record: SignedRecord, update: messages.MemberUpdate, but: str) -> None:
         status = MemberStatus.LEFT if record.left else MemberStatus.ALIVE
         if update.status is MemberStatus.DEAD and record.node not in self._view.members:
-            status = MemberStatus.DEAD  # long before this node heard of it
+            # A member that is already dead when this node first hears of it skips the suspicion.
+            status = MemberStatus.DEAD
         self._update_member(MemberState(record, status, self._timers.driver_now - update.age_s))
         self._links.broadcast_status(record.node, with_record=True, but=but)
 
@@ -270,7 +272,7 @@ class GossipProtocol:
                 suspicion.began = self._timers.now  # this node could not hear a refutation before
 
         if has_changed or suspicion.expires_at != previous_expiry:
-            # Not at once: after a stall old updates wait to be read, and a refutation may be among them.
+            # Always wait at least one gossip interval: after a stall, a refutation may be among the unread updates.
             pause_s = max(self.timing_profile.gossip_interval_s, suspicion.expires_at - self._timers.now)
             self._timers.call_later(pause_s, self._expire_suspicion, suspicion, suspicion.expires_at, node)
         if has_changed:

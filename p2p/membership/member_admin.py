@@ -20,7 +20,7 @@ from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
 
-if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
     from managers.local_node import LocalNode
     from p2p.file_services.file_exchange import PeerFileExchange
     from p2p.membership.voters.monitor import VoterMonitor

@@ -118,7 +118,8 @@ class SchemaUpgrade:
                     await self._fetch_schema(node), extra="ignore"
                 )
         except (CallError, ValidationError) as error:
-            if isinstance(error, CallRefusedError) and error.code == "not_found":  # the route came with schema 2
+            # Only releases of schema 1 lack this route.
+            if isinstance(error, CallRefusedError) and error.code == "not_found":
                 self.record_node_schema(node, 1)
             return
         self.record_node_schema(node, response.supported_schema)

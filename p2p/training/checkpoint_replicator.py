@@ -1,8 +1,9 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
-After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied within a traffic budget (learning/traffic_budgets.py), that of an audited guest to its successor on
-their ring. Before a training starts, its node requests such a copy from the others (run_restorer.py).
+When a run saves a checkpoint, another node downloads the run as one file. That node is chosen by rendezvous hashing of
+the job's id; an audited guest uses its successor on the ring of guests. A traffic budget limits how often a run is
+copied (learning/traffic_budgets.py). Before a run starts, its node requests such a copy from the others
+(run_restorer.py).
 """
 
 import asyncio
@@ -31,37 +32,37 @@ logger = logging.getLogger(__name__)
 
 
 class RunReplicator:
-    """Gives copies of this node's trainings to others, and keeps those of theirs."""
+    """Has other nodes copy this node's training runs, and stores copies of their runs."""
 
     def __init__(self, files: FileExchangeContext) -> None:
         self._files = files
         self._node = files.node
         self.store = RunCopyStore(self._node.folder)
         self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
-        self._saved: set[str] = set()  # jobs with a state that no other node has
+        self._saved: set[str] = set()  # jobs whose latest checkpoint has not been offered to another node
         self._next_at: dict[str, float] = {}  # when the next copy of a running job may be made
         self._offering = asyncio.Lock()
         self._wake = asyncio.Event()
         self.service = Service(name="RUN_COPIES", run=self._run, progress_s=2 * STEP_S)
 
     def on_checkpoint_report(self, job: Job, report: JobMessage) -> None:
-        """Offer the state that a training reports as saved."""
+        """Schedule a copy of a training run if its report says that it has saved a checkpoint."""
         if job.kind == "training" and report.get("event") == "saved":
             self._saved.add(job.id)
             self._wake.set()
 
     async def replicate_saved_runs(self, *, at_once: bool = False) -> None:
-        """Have another node copy each run that has a new state. `at_once` ignores the interval between copies.
+        """Have another node copy each run with a new checkpoint. `at_once` ignores the interval between copies.
 
-        The last state of a training that was given back is copied in any case.
+        The interval is also ignored for a run that is no longer assigned to this node.
         """
         async with self._offering:
             active = self._track_active_trainings()
-            for name in [*self._saved]:
-                job = active.get(name)
+            for job_id in [*self._saved]:
+                job = active.get(job_id)
                 if job is None:
-                    self._saved.discard(name)
-                    self._next_at.pop(name, None)
+                    self._saved.discard(job_id)
+                    self._next_at.pop(job_id, None)
                 elif at_once or job.node != self._files.live_nodes().me or await self._is_copy_due(job):
                     await self._replicate_run(job)
 
@@ -81,8 +82,8 @@ class RunReplicator:
     async def download_offered_copy(self, node: str, name: str, ref: RunCopyRef) -> None:
         """Download a copy from the node that has a training, or had it last.
 
-        Raises StorageError if the training is not that node's or the copy not one of it, and FetchError if it does not
-        come.
+        Raises StorageError if the job is not that node's, or if the copy belongs to another job. Raises FetchError if
+        the download fails.
         """
         job = self._track_active_trainings().get(name)
         if job is None or self._assignees.get(name) != node:
@@ -109,9 +110,9 @@ class RunReplicator:
         return trainings
 
     async def _is_copy_due(self, job: Job) -> bool:
-        """Return whether the budget allows a copy.
+        """Return whether the traffic budget allows a copy now.
 
-        Most runs of large nets on rented machines end before their first one.
+        On a rented machine even the first copy waits for a whole interval, so most runs of large nets end without one.
         """
         node = self._node
         if job.id in self._next_at or not node.state.is_rented(node.name):

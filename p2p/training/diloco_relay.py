@@ -20,7 +20,7 @@ class DilocoHelperRelay:
         self._rounds: dict[str, asyncio.Future[None]] = {}  # by helper job; done when the delta is written
 
     def on_job_report(self, job: Job, report: JobMessage) -> None:
-        """Handle a report of a job."""
+        """End the wait for a round when its helper job reports that it is ready again."""
         trained = self._rounds.get(job.id)
         if report.get("event") == "ready" and trained is not None and not trained.done():
             trained.set_result(None)

@@ -39,7 +39,7 @@ logger = logging.getLogger(__name__)
 
 
 class HelperTeam:
-    """The helpers of one run of one net."""
+    """The helper jobs of one training run, for one net size."""
 
     def __init__(self, files: FileExchangeContext, job: Job, size: str, endpoint: GroupEndpoint | None = None) -> None:
         self.endpoint = endpoint  # None unless the run can have DDP helpers
@@ -55,7 +55,7 @@ class HelperTeam:
         self._round_started = asyncio.Event()
 
     def on_run_report(self, report: JobMessage) -> None:
-        """Handle a report of the run."""
+        """Handle the training process's reports about its rounds, its helpers and its DDP group."""
         if report["event"] == "round":
             self._round_started.set()
         elif report["event"] == "rejected":
@@ -101,10 +101,10 @@ class HelperTeam:
             while True:
                 await self._joined.wait()
                 self._joined.clear()
-                changes: dict[str, Path] = {}
-                while await self._deliver_round_deltas(changes):
+                delta_paths: dict[str, Path] = {}
+                while await self._deliver_round_deltas(delta_paths):
                     await self._round_started.wait()
-                    changes = await self._collect_round_deltas()
+                    delta_paths = await self._collect_round_deltas()
 
     async def _track_helpers(self) -> None:
         """Follow the helper jobs in the state, and fail those that were dropped."""
@@ -146,7 +146,7 @@ class HelperTeam:
         allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START_FILE)).seconds
         began = time()
         helpers = dict(self._helpers)
-        changes = dict[str, Path]()
+        delta_paths = dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 
         async def collect(node: str, path: Path) -> None:
@@ -156,18 +156,18 @@ class HelperTeam:
             except (RingriftError, ValidationError) as error:
                 self._drop_helper(helpers[node], error)
                 return
-            if not changes and not limit.expired():  # the first delta sets the deadline for the others
+            if not delta_paths and not limit.expired():  # the first delta sets the deadline for the others
                 limit.reschedule(time() + max(time() - began, allowed_s) + LATE_S)
-            changes[node] = path
+            delta_paths[node] = path
 
         try:
             async with limit, asyncio.TaskGroup() as group:
                 for index, node in enumerate(helpers):
                     group.create_task(collect(node, self.folder / f"{index}-{DELTA_FILE}"))
         except TimeoutError:
-            for node in helpers.keys() - changes.keys():
+            for node in helpers.keys() - delta_paths.keys():
                 self._drop_helper(helpers[node], "its change did not arrive in time")
-        return changes
+        return delta_paths
 
     async def _request_weight_delta(self, node: str, start: WeightsRef) -> WeightsRef:
         path = f"/cluster/runs/{self.job.id}/rounds"

@@ -53,7 +53,7 @@ async def publish_weights_blob(files: FileExchangeContext, path: Path) -> Weight
 
 
 async def fetch_weights(files: FileExchangeContext, ref: WeightsRef, game: str, node: str, target: Path) -> None:
-    """Download a file from a node. Raises FetchError if it does not come, and StorageError if it cannot be stored."""
+    """Download a file from a node to `target`. Raises FetchError, or StorageError if it cannot be stored."""
     path = await files.fetcher.fetch(ref.sha256, "weights", game, [node])
     await asyncio.to_thread(_move_or_discard, path, target)
 

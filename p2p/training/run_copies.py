@@ -98,5 +98,5 @@ class RunCopyStore:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):
             try:
                 yield path, read_archive_header(path)
-            except StorageError:  # the disk has damaged it
+            except StorageError:  # skip a copy that is damaged or unreadable
                 continue

@@ -1,7 +1,6 @@
-"""RunRestorer: lets a training that this node is about to start continue from the newest state that any node has of it.
+"""RunRestorer: resumes a training run from the newest checkpoint that any node has.
 
-A copy comes from another node, so a child process reads it. One from which the job cannot continue is left out with a
-line in the log.
+A copy comes from another node, so a child process reads it. An unusable copy is logged and skipped.
 """
 
 import asyncio
@@ -24,7 +23,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.training.run_files.run_folder import read_saved_step
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs.moved_training")
-REQUEST_S = 20.0  # a node that has just stopped the training makes the copy first
+REQUEST_S = 20.0  # allows for a node that has just stopped the run, and must first pack its copy
 REQUESTS_AT_ONCE = 32
 READ_S = 180.0  # importing torch takes most of it on a busy machine
 REFUSED = 2  # the child's exit code for a copy from which the job cannot continue
@@ -42,7 +41,7 @@ class RunRestorer:
         self._store = store
 
     async def restore_newest(self, job: Job) -> None:
-        """Replace the run in the folder of a training by the newest copy, if that has come further."""
+        """Replace the job's local run with the newest usable copy, if that copy has reached a later step."""
         local_step = await asyncio.to_thread(read_saved_step, self._node.folder.run(job.id))
         for ref, holders in await self._find_copies(job):
             if ref.step <= local_step:
@@ -76,7 +75,7 @@ class RunRestorer:
                         node, "GET", f"/cluster/runs/{job.id}", timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX
                     )
                     ref = RunCopyRef.model_validate_json(response)
-                except (CallError, ValidationError):  # it has none, or an older version
+                except (CallError, ValidationError):  # the node has no copy, is unreachable, or runs an older release
                     return
             holders.setdefault(ref, []).append(node)
 

@@ -34,7 +34,7 @@ class MultiNodeRunCoordinator:
         self.service = Service(name="SHARED_RUNS", run=self._run)
 
     def on_job_report(self, job: Job, report: JobMessage) -> None:
-        """Handle a report of a job."""
+        """Start a helper team when a run reports its pace, and forward the run's other reports to that team."""
         if report.get("event") == "pace" and self._group is not None:
             try:
                 fields = {name: report.get(name) for name in SoloTrainingTime.model_fields}
@@ -51,7 +51,7 @@ class MultiNodeRunCoordinator:
 
     @property
     def conditions(self) -> list[Condition]:
-        """The groups that are slower than one machine."""
+        """A condition for each DDP group that is slower than a single machine."""
         return [condition for team in self._teams.values() for condition in team.conditions]
 
     async def admit_ddp_helper(self, sender: str, run: str) -> DdpInvitation:

@@ -1,4 +1,4 @@
-"""TRUSTED_NETWORK: keeps this node's address in `training.trusted_network` in the state, for the leader's groups."""
+"""TRUSTED_NETWORK: publishes this node's address in `training.trusted_network`, so the leader can form DDP groups."""
 
 import asyncio
 from collections.abc import Iterable, Iterator
@@ -18,7 +18,7 @@ TIMEOUT_S = 3600.0  # a proposal waits for a leader
 
 
 class TrustedAddressReporter:
-    """Follows the setting and the machine's interfaces."""
+    """Keeps the published address up to date when the setting or the machine's interfaces change."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -65,7 +65,7 @@ class TrustedAddressReporter:
 def duplicate_address_conditions(own: Member, members: Iterable[Member]) -> Iterator[Condition]:
     """Yield a condition if another machine reports the same address.
 
-    Nodes that share a machine share their hosts too.
+    Nodes on the same machine may share an address. They are recognized by a common entry in `hosts`.
     """
     if not own.trusted_address or not own.hosts:
         return

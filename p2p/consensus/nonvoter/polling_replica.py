@@ -47,8 +47,8 @@ RESULT_BYTES_MAX = 1 << 20
 TRY_S = 10.0  # how long one voter may take to add a command to the log
 WAITING_MAX = 1024  # most proposals that may wait at once
 APPLY_BATCH = 64  # records applied before other tasks get a turn on the event loop
-FORBIDDEN = 403  # HTTP status for a command that this node has no right to
-BUSY = "busy"  # error code of a voter that has too much to do
+FORBIDDEN = 403  # HTTP status for a command that this node is not allowed to send
+BUSY = "busy"  # error code of an overloaded voter
 SILENT_S = 10.0  # time without a response from any voter before `write_problem` reports it
 NAMED_MAX = 8  # most voters that an error message names
 COPY_S = 60.0  # the least time between two copies; decisions since the latest copy are lost if the voters are
@@ -78,7 +78,8 @@ class NonVoterTiming:
     """Timeouts and intervals in seconds."""
 
     wait_s: float = 15.0  # how long a voter holds a long poll that has no updates
-    first_wait_s: float = 2.0  # the first poll is shorter, because the voter may be locked out and never catch up
+    # The first poll is shorter, in case the voter is too old for the cluster's schema and never catches up.
+    first_wait_s: float = 2.0
     slack_s: float = 5.0  # extra time for a poll's response to arrive
     snapshot_s: float = 60.0  # time limit for each further part of a snapshot
     interval_min_s: float = 0.1  # the least time between polls; a voter accepts 34 calls per second from a node
@@ -87,7 +88,7 @@ class NonVoterTiming:
     pause_min_s: float = 0.2  # the first pause after all voters have failed; it doubles each time
     pause_max_s: float = 5.0
     startup_s: float = 15.0  # how long to wait for the first state, or for its next part
-    # How long the state here is kept while all voters that respond have an older one.
+    # This node rolls back once all responding voters have had an older state for this long.
     behind_s: float = 60.0
 
 
@@ -150,7 +151,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._awaited_version = 0  # the version that includes the latest command of this node
         self._hurry = asyncio.Event()  # set when that version rises
         self._needs_resync = False
-        self._offloaded_epoch = 0  # the latest epoch whose leader this node has left for another voter
+        self._offloaded_epoch = 0  # the latest epoch in which this node skipped the leader to reduce its load
         self.outdated = RecentDivergences()
         self._startup_deadline: asyncio.Timeout | None = None  # deadline for the first state
         self._poll: tuple[str, asyncio.Timeout] | None = None  # the voter that is being polled, and the deadline
@@ -183,7 +184,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
     async def propose(self, body: bytes, timeout_s: float) -> CommandResult:
         """Send a command to a voter, and return its result once it is applied here too.
 
-        A command that this node has no right to is returned as refused. managers/state/ports.py lists the errors.
+        A command that this node may not send is returned as refused. managers/state/ports.py lists the errors.
         """
         if not self._serving:
             raise StorageError("this node has stopped receiving the cluster's state from the voters")
@@ -315,13 +316,13 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
                 continue
 
             voter = voters[self._contact.turn % len(voters)]
-            polled_s = loop.time()
+            polled_at = loop.time()
             if self._should_avoid_polling_leader(voter):
                 self._contact.turn += 1
             elif await self._poll_voter(voter):
                 pause_s = timing.pause_min_s
                 failed_polls = 0
-                await self._wait_for_next_poll(polled_s)
+                await self._wait_for_next_poll(polled_at)
             else:
                 self._contact.turn += 1
                 failed_polls += 1
@@ -371,17 +372,19 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
             if isinstance(error, CallError) and not self._loaded.is_set():
                 self._contact.codes |= error.codes
             return False
-        except TimeoutError:  # by `leave_voter`
+        except TimeoutError:  # `leave_voter` has ended the poll
             self._record_failure(voter, "it is not responding")
             return False
 
-        # Contacts are polled in order, since voters come first among them. Then non-voters spread over the voters.
+        # Until the state is loaded, contacts are polled in order, because voters come first among them. After that,
+        # pick a random voter, so that the non-voters spread their load.
         turn = self._contact.turn
         if not self._loaded.is_set():
             turn += int(self._random() * len(self.voters))
         self._contact = _VoterContactState(asyncio.get_running_loop().time(), turn=turn, voter=voter)
         if self._state.schema_version < SCHEMA_NEWEST and isinstance(response, RecordBatch) and not response.payloads:
-            self._contact.turn += 1  # a voter that was locked out by a finalization never has updates
+            # Rotate, because a voter that is too old for a finalized upgrade also responds without updates.
+            self._contact.turn += 1
         self._loaded.set()
         return True
 
@@ -484,7 +487,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         return write_state_copy(path, version, self._machine.dump(state), state.voters)
 
     def _must_roll_back(self) -> bool:
-        """Return whether all voters that responded in the last `behind_s` had an older state, so that theirs counts."""
+        """Return whether all responding voters have been behind for `behind_s`, so this node must adopt their state."""
         now = asyncio.get_running_loop().time()
         if self._contact.behind_s is None:
             self._contact.behind_s = now

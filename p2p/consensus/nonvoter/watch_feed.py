@@ -45,7 +45,8 @@ class WatchFeedLimits:
 
     records_max: int = 8192
     bytes_max: int = 16 << 20
-    waiters_max: int = 2000  # a lone voter has all non-voters, and some have a request left on a lost connection
+    # A single voter serves all non-voters, some of which still have a poll pending on a lost connection.
+    waiters_max: int = 2000
     response_bytes_max: int = 1 << 20  # takes 8 s at 1 Mbit/s; a starting non-voter waits 15 s for it
 
 

@@ -77,8 +77,8 @@ class RaftChildProcess:
         return True
 
     def hand_over_socket(self, connection: socket.socket) -> None:
-        """Pass on a connection that another voter has opened. It is closed here, and lost if the process is busy."""
-        with connection, suppress(OSError):  # the process has ended, or has not taken earlier ones
+        """Pass an incoming voter connection to the raft process, and close it here. It is dropped if that fails."""
+        with connection, suppress(OSError):  # the process has ended, or has not yet received the earlier connections
             socket.send_fds(self._dialled, [FD_MARKER], [connection.fileno()])
 
     async def send_and_drain(self, message: ToRaft) -> None:

@@ -1,7 +1,7 @@
 """The raft process: runs one `RaftNode` with its connections, its log and the pipe to the control process.
 
-It has one thread, which also waits for the disk: a voter must not send anything before it has written. Whatever arrives
-triggers a tick, one for everything that arrived together, so whatever arrives during an fsync shares the next one.
+It has a single thread, which also blocks on the disk, because a voter must write before it sends. All messages that
+arrive together are handled in one tick, so those that arrive during an fsync share the next fsync.
 """
 
 import asyncio
@@ -82,7 +82,7 @@ class ControlPipe:
     async def close(self) -> None:
         """Close the pipe after giving the control process up to DRAIN_S to read the rest."""
         self._writer.close()
-        with suppress(OSError):  # TimeoutError is one
+        with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(DRAIN_S):
                 await self._writer.wait_closed()
 
@@ -224,8 +224,8 @@ class VoterRunner:
     def count_missed_heartbeat(self) -> None:
         """Count a heartbeat without a reply from the control process.
 
-        After too many another voter should lead. Heartbeats are counted, not seconds: while the whole machine is
-        stalled, no reply is due.
+        After too many, this node lets another voter lead. Counting heartbeats instead of seconds means that a stall of
+        the whole machine is not blamed on the control process.
         """
         self._missed_beats += 1
         if self._missed_beats > MISSED_BEATS_MAX and self._raft.may_lead:

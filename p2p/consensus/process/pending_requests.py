@@ -30,7 +30,7 @@ MAYBE = "the change may or may not have been saved"
 
 
 class _NotAppendedError(Exception):
-    """The proposal is in no log."""
+    """The proposal was not appended to any voter's log, so it can safely be retried."""
 
 
 @dataclass(slots=True)
@@ -139,7 +139,7 @@ class PendingRequests(Generic[R]):
                 future.set_exception(StorageError(reason))
 
     def retry_now(self) -> None:
-        """Try proposals that reached no log again at once."""
+        """Retry the proposals that were not appended to any log, without waiting for their backoff."""
         self._retry.set()
         self._retry = asyncio.Event()
 

@@ -109,7 +109,7 @@ class VoterChangeRequest:
 
     number: int
     action: VoterChangeAction
-    node: str | None  # None: the most up-to-date one, for a transfer
+    node: str | None  # None transfers the leadership to any up-to-date voter
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ class RaftProcessFailed:
     """The raft process cannot work and ends."""
 
     reason: str
-    passing: bool  # another process is in the way, but may end soon
+    passing: bool  # the failure may be temporary: another process has locked the log's folder
 
 
 @dataclass(frozen=True, slots=True)

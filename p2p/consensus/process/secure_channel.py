@@ -41,7 +41,7 @@ NONCE_BYTES = 16
 TAG_BYTES = 16
 NAME_CHARS_MAX = 64
 HELLO_BYTES_MAX = 4 << 10
-FRAME_BYTES_MAX = 68 << 20  # a leader may send its whole tail in one message
+FRAME_BYTES_MAX = 68 << 20  # a leader may send all entries since its snapshot in one message
 LENGTH = struct.Struct(">I")
 COUNTER = struct.Struct(">4xQ")  # the nonce of an encrypted part
 LENGTH_SEALED_BYTES = LENGTH.size + TAG_BYTES
@@ -152,7 +152,7 @@ class SecureChannel:
         self._next_size: int | None = None  # encrypted size of the next part, once its length has arrived
 
     def start_handshake(self) -> bytes:
-        """Return the bytes to send first, or an empty result where the other side begins."""
+        """Return the dialler's hello, or no bytes on the accepting side."""
         return _prefix_length(encode_hello(self._hello)) if self._side is HandshakeSide.DIALLER else b""
 
     def encrypt_frame(self, frame: bytes) -> bytes:

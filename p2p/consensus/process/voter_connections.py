@@ -24,7 +24,7 @@ CHECK_S = 0.25  # interval between checks for silent connections
 # Unsent bytes for one peer: the largest snapshot, which is sent at once, and a leader's whole log, with a margin.
 WRITE_BYTES_MAX = 256 << 20
 STALL_S = 1.0  # a longer gap between two checks means that this process itself was stalled
-LINES_BURST = 20.0  # log lines at once
+LINES_BURST = 20.0  # most warnings that are logged in a burst
 LINES_PER_S = 0.2
 TOO_OLD = "its release does not support the finalized state schema; upgrade it"
 
@@ -41,7 +41,7 @@ class ConnectionTiming:
     keep_alive_old_s: float = 0.5  # the same for peers with version 1, which close a connection after 2 s
     pause_min_s: float = 0.2  # first delay between attempts to dial; doubles, with jitter
     pause_max_s: float = 2.0
-    larger_waits_s: float = 0.3  # the larger node id waits before it dials, so that rarely both do
+    larger_waits_s: float = 0.3  # the node with the larger id waits this long to dial, so that both rarely dial at once
 
 
 LAN_LINKS = ConnectionTiming()
@@ -52,7 +52,7 @@ class ConnectionCallbacks(Protocol):
     """Callbacks for events of the connections."""
 
     def on_connected(self, peer: str, version: int) -> None:
-        """A connection to the peer is established, with this protocol version. An earlier one has ended before."""
+        """Handle a new connection with the given protocol version. Any earlier one to this peer has already ended."""
 
     def on_disconnected(self, peer: str) -> None:
         """The connection to the peer has ended."""
@@ -278,7 +278,7 @@ class VoterConnections:
         self._handshaking.discard(link)
         peer = link.peer
         assert peer is not None
-        if link.protocol_version < self._oldest_version:  # raised during the handshake
+        if link.protocol_version < self._oldest_version:  # the minimum version was raised during the handshake
             link.abort(TOO_OLD)
             return
 

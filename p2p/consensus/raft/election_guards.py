@@ -4,12 +4,12 @@ Pre-vote: a voter first asks whether it could win, so that a hopeless election r
 majority has not heard from a leader for a while and has logs that are no longer than the requester's. A granted
 pre-vote is not binding, so nothing here has to be durable.
 
-Vote hold: a voter whose folder was restored from an old copy has forgotten entries that it had confirmed. Nothing in
-its folder shows that, so every voter holds its vote at startup, until a leader's message matches its log. Without a
-leader it votes only for a node whose log is as long as that of every voter: one of them has what it may have forgotten.
-If some cannot be reached for VOTE_HOLD_S, it continues without them, but only in terms in which it cannot have voted
-before. So the entries of two leaders always differ in their terms, and a voter that returns with other entries is
-recognised. Pure: time is an argument.
+Vote hold: a voter whose folder was restored from an old copy has forgotten entries that it had confirmed. It cannot
+tell this from its folder, so every voter restricts its vote at startup, until a leader's message matches its log. Until
+then it votes only for a candidate whose log is as up to date as every voter's, since one of those logs has the entries
+that it may have forgotten. If some voters cannot be reached for VOTE_HOLD_S, it votes without them, but only in terms
+so high that it cannot have voted in them before. So two leaders never share a term, and a voter that returns with
+different entries is detected. Pure: time is an argument.
 """
 
 from collections.abc import Callable, Collection
@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from p2p.consensus.raft.messages import PreVote, PreVoteResponse
 
 VOTE_HOLD_S = 10.0  # how long to wait for the other voters to start too, for example after a power cut
-# Terms skipped when the hold expires: more than there are elections while a backup is of any use.
+# Terms skipped when the hold expires. This exceeds the number of elections during the useful life of a backup.
 SKIPPED_TERMS = 10_000
 
 

@@ -61,7 +61,7 @@ class RaftStore:
         self._needs_full_write = False  # the next sync writes everything
         self._commit_due = False
         self._added_schema = 1  # the highest state schema that an entry or snapshot has needed since `open`
-        self.is_new = False  # a group was founded here since the store was opened, so nothing can be forgotten
+        self.is_new = False  # the group was founded here after `open`, so this voter cannot have forgotten entries
 
     def open(self) -> None:
         """Lock the folder and read it.
@@ -190,7 +190,7 @@ class RaftStore:
             change = [FORMAT, first_changed_index, new_entries, *astuple(self._hard_state)]
             for records in _split_into_frames(log_codec.pack_msgpack(change)):
                 self._log.append(records)
-            # Too many files also cause a compaction, and each start makes one.
+            # The log also requests a compaction when it has too many files, and each start adds a file.
             if self._log.wants_compaction(UNLIMITED_RECORDS, LOG_BYTES):
                 self._log.compact(self._encode_whole_store())
         else:
@@ -270,6 +270,8 @@ class RaftStore:
     def add(self, command: bytes, idx: int, term: int) -> None:
         """Append an entry."""
         entry = (command, idx, term)
+
+        # An entry that was removed and is now put back unchanged is still on the disk, and needs no new write.
         if self._removed and self._durable_entries == len(self._entries) and self._removed[0] == entry:
             self._durable_entries += 1
             self._removed.popleft()
@@ -354,7 +356,7 @@ def _split_into_frames(content: bytes) -> Iterator[list[bytes]]:
 
 
 def _reassemble_changes(records: Collection[bytes]) -> Iterator[bytes]:
-    """Yield the changes whose records are all there."""
+    """Join records into changes, skipping any change whose last record was never written."""
     parts: list[bytes] = []
     for record in records:
         if not record or not (parts or record[0] & FIRST):

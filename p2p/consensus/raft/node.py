@@ -29,7 +29,7 @@ FORWARDED_BYTES_MAX = 8 << 20  # size limit of the commands that other voters ma
 JOURNAL_BYTES_MAX = messages.TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
-RESYNC_INDEX = 1  # next index of a follower whose log is void: a leader's log begins later, so it sends a snapshot
+RESYNC_INDEX = 1  # a follower requests this index to get a snapshot, because a leader's log always begins later
 FULL = "the Raft log is full because the control process has not sent a state snapshot; check that process's log"
 
 
@@ -198,7 +198,7 @@ class RaftNode:
     def resync_from_leader(self) -> None:
         """Replace the log and the state with the leader's. If this node leads, it first hands the leadership over."""
         self._needs_resync = True
-        with suppress(RulesError):  # it follows already, or nobody else can lead
+        with suppress(RulesError):  # this node is not the leader, or no other voter can take over
             self.transfer_leadership(None)
 
     def provide_snapshot(self, version: int, content: bytes | None) -> None:
@@ -264,7 +264,7 @@ class RaftNode:
         learned about yet.
         """
         core = self._core
-        if message.term < core.term:  # PySyncObj is silent, so a leader of an old term would never step down
+        if message.term < core.term:  # PySyncObj would not respond, so the outdated leader would never step down
             self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
             return
 

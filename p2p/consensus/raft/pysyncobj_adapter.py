@@ -24,7 +24,8 @@ from p2p.consensus.raft.timeouts import RaftTiming
 from ringrift_core.errors import InvariantError
 
 COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
-# Request numbers of a process begin at random below this, so responses to an earlier process do not match.
+# Each process starts its request numbers at a random value below this, so that responses to an earlier process do not
+# match.
 REQUEST_NUMBERS = 1 << 48
 NEVER = math.inf
 FOLLOWER = 0  # as in pysyncobj.syncobj._RAFT_STATE
@@ -136,7 +137,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
             self.forget_leader()
 
     def deliver_message(self, peer: str, message: RaftMessage) -> None:
-        """Pass a message from a connected peer to PySyncObj. The caller has checked that it may count."""
+        """Pass a message from a connected peer to PySyncObj. The caller must filter out those that must not count."""
         self._links._onMessageReceived(Node(peer), pysyncobj_conversion.to_syncobj_message(message))  # noqa: SLF001
         self.load_voters_from_log()
 
@@ -187,7 +188,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         return int(self._SyncObj__raftMatchIndex.get(Node(peer), 0))
 
     def reset_match_index(self, peer: str, index: int) -> None:
-        """Take back what a follower has confirmed after an entry."""
+        """Lower the index of the last entry that a follower is known to have."""
         self._SyncObj__raftMatchIndex[Node(peer)] = index
 
     def step(self) -> None:
@@ -335,7 +336,7 @@ def _build_syncobj_conf(store: RaftStore, serializer: SnapshotSerializer, timing
         leaderFallbackTimeout=timing.fallback_s,
         connectionTimeout=2 * timing.timeout_max_s,
         appendEntriesUseBatch=False,
-        # A leader sends its whole tail in one message, so a follower gets back in it every entry that it cuts off.
+        # A follower drops all entries after those in a message, so the leader must send the rest of its log at once.
         appendEntriesBatchSizeBytes=TAIL_BYTES_MAX,
         logCompactionMinEntries=1 << 62,  # `RaftNode` starts the compaction
         logCompactionMinTime=NEVER,

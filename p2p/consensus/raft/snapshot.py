@@ -48,13 +48,13 @@ def snapshot_from_list(values: object) -> RaftSnapshot:
     format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
-    first = log_codec.parse_entry(before)
-    second = log_codec.parse_entry(last)
-    if entry_index(second) != entry_index(first) + 1 or entry_term(second) < entry_term(first):
+    before_entry = log_codec.parse_entry(before)
+    last_entry = log_codec.parse_entry(last)
+    if entry_index(last_entry) != entry_index(before_entry) + 1 or entry_term(last_entry) < entry_term(before_entry):
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
-    number = log_codec.expect_uint(version)
+    state_version = log_codec.expect_uint(version)
     state = log_codec.expect_bytes(content, STATE_BYTES_MAX)
-    return RaftSnapshot(number, state, first, second, log_codec.expect_node_ids(voters))
+    return RaftSnapshot(state_version, state, before_entry, last_entry, log_codec.expect_node_ids(voters))
 
 
 def decode_snapshot(content: bytes) -> RaftSnapshot:

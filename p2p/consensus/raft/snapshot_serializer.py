@@ -47,7 +47,7 @@ class SnapshotSerializer:
         self._sent: dict[str, int] = {}  # bytes sent, by peer
         self._encoded: bytes | None = None  # the base snapshot, while it is being sent
         self._received: bytearray | None = None
-        self.installed = False  # a leader's snapshot was installed; the reader resets this
+        self.installed = False  # set when a leader's snapshot is installed; `RaftNode` clears it
 
     @property
     def is_serializing(self) -> bool:

@@ -22,7 +22,8 @@ class RaftTiming:
 LAN = RaftTiming()
 # Each voter chooses for itself, so a leader's heartbeats must still suit followers that use LAN.
 WAN = RaftTiming(timeout_min_s=1.5, timeout_max_s=3.0, fallback_s=3.0)
-WAN_ROUND_TRIP_S = 0.04  # longer round trips cross the internet, where resent packets use up the margin of LAN
+# Longer round trips suggest an internet link, where a retransmission can exceed the LAN timeouts.
+WAN_ROUND_TRIP_S = 0.04
 
 
 def choose_lan_or_wan(current: RaftTiming, round_trip_s: float) -> RaftTiming:

@@ -21,7 +21,7 @@ PASS_S = 5.0
 CALL_S = AUDIT_S + 30
 RESULT_BYTES_MAX = 10_000
 NO_GAMES = SelfplayCount()
-# Verification is stalled after this long without checking games; less than a single guest is allowed
+# Verification counts as stalled after this long without checking any games. The deadline for one guest is longer.
 DEADLINE_S = 1500.0
 VERIFICATION = DutySpec(
     "verification",
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 
 
 class AuditDispatcher:
-    """Drives the schedule. A new leader starts with an empty one, and finds the same faults again."""
+    """Runs the audit schedule. A new leader starts with an empty schedule, and has to find the same faults again."""
 
     def __init__(self, files: FileExchangeContext, auditor: Auditor) -> None:
         self._files = files
@@ -80,6 +80,7 @@ class AuditDispatcher:
 
     async def _run(self, beat: Beat) -> None:
         async def run_pass() -> None:
+            # If this pass is late, postpone the deadlines, so that the delay does not count against the guests.
             stalled_s = max(0.0, self._node.clock() - self._scheduled_at - 2 * PASS_S)
             self._schedule.extend_deadlines(stalled_s)
             self.start_due_audits(tasks)

@@ -61,6 +61,7 @@ class Auditor:
                 await reader.close()
 
     async def _audit_shard_sample(self, request: AuditRequest, reader: ShardReaderProcess) -> AuditResult:
+        """Audit a guest's shards until enough games are checked, the time is up, or a fault is found."""
         listed_refs = await self._shards.fetch_shard_listing(
             request.guest, f"/cluster/shards?after={int(request.after)}"
         )
@@ -91,11 +92,14 @@ class Auditor:
     async def _audit_shard(
         self, guest: str, ref: FileRef, games: int, deadline: float, reader: ShardReaderProcess
     ) -> AuditResult:
-        content = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
-        validate_shard_manifest(content, ref.sha256, ref.game)
-        manifest = ShardManifest.parse(content)
+        """Download one shard and audit at most `games` of its games. The download is deleted afterwards."""
+        manifest_bytes = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
+        validate_shard_manifest(manifest_bytes, ref.sha256, ref.game)
+        manifest = ShardManifest.parse(manifest_bytes)
         if problem := self._shards.find_manifest_mismatch(ref, manifest):
-            # Right after a new net or job, this node's state may be behind, or the guest may have been cut off.
+            # Soon after a new net or job, this node's state may be behind, or the guest may have been cut off. So a
+            # mismatch is the guest's fault only if the shard was made well after one of the guest's jobs started, and
+            # before the time of this node's state.
             jobs = self._node.state.jobs.on(guest)
             is_settled = any(job.started_at is not None and job.started_at + JOB_LAG_S < ref.at for job in jobs)
             is_settled &= ref.at < self._node.state.now
@@ -105,7 +109,7 @@ class Auditor:
         path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS_SUFFIX}"
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
-            await asyncio.to_thread(_store_shard, path, arrays, content)
+            await asyncio.to_thread(_store_shard, path, arrays, manifest_bytes)
             left_s = deadline - monotonic()
             query = ShardCheckRequest(
                 shard=path, replay=True, player=player, share=1.0, games_max=games, limit_s=left_s

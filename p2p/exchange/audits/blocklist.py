@@ -46,8 +46,9 @@ class GuestGameBlocklist:
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._lock = Lock()
-        self._is_unread = False  # the file may have entries that are not known, so it must not be replaced
-        self._local = self._load()  # replaced, never changed
+        # True if the file could not be read; it may have other entries, so it must not be overwritten.
+        self._is_unread = False
+        self._local = self._load()  # updates replace this dict instead of mutating it
         self._cache = _MergedWithdrawals(replicated=None, local=None, merged={})
 
     @property
@@ -64,7 +65,7 @@ class GuestGameBlocklist:
 
     @property
     def is_replicated(self) -> bool:
-        """Whether the cluster's schema has withdrawals."""
+        """Whether the cluster's state schema is recent enough to store withdrawals."""
         return self._node.state.schema_version >= SetWithdrawal.SINCE
 
     def __contains__(self, guest: object) -> bool:
@@ -91,7 +92,7 @@ class GuestGameBlocklist:
         await self.publish()
 
     async def publish(self) -> None:
-        """Write the decisions that the state lacks. The next call retries those that fail."""
+        """Add this node's newer decisions to the replicated state. The next call retries those that fail."""
         node = self._node
         if not self.is_replicated or node.state.is_guest(node.name) or node.is_write_blocked():
             return

@@ -1,7 +1,7 @@
 """GUEST_REPLICATION: on an audited guest, has its shards copied to the next such guest, and a sample to the leader.
 
-Only shards in the replay window matter. One is offered again when the guest that has its copy drains or is gone. The
-last guests to leave offer their newest shards to the leader, until its archive takes no more.
+Only shards in the replay window are copied. A shard is offered again when the guest that has its copy drains or is
+gone. The last guests to leave offer their newest shards to the leader, until its archive refuses them.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ class GuestReplicator:
         self._archived: set[str] = set()
         self._archive_at = -inf
         self._retry_at = -inf
-        self._is_handing_over = False  # somebody waits for the copies
+        self._is_handing_over = False  # set by `flush_before_leaving`, and cleared by the next pass
         self._is_archive_full = False
         self.wake = asyncio.Event()
         period_s = self._node.settings.exchange.interval_seconds
@@ -63,7 +63,7 @@ class GuestReplicator:
         self.service = periodic_service("GUEST_REPLICATION", period_s, self.replicate, timeout_s=pass_s, wake=self.wake)
 
     async def flush_before_leaving(self) -> list[FileRef]:
-        """Have all shards copied and counted, because this node is about to leave. Returns those that still wait."""
+        """Have all shards copied and counted before this node leaves. Returns the shards that are still pending."""
         alive = self._files.live_nodes()
         refs = await self._own_shards_in_window()
         self._is_handing_over = True
@@ -81,7 +81,7 @@ class GuestReplicator:
         return waiting or [ref for ref in refs if ref.at > learner(ref.game).data.get(alive.me, no_games).newest_at]
 
     async def replicate(self) -> None:
-        """Make the offers that are due."""
+        """Offer uncopied shards to the next guest on the ring, and a sample of the shards to the leader."""
         is_leaving = self._is_handing_over
         self._is_handing_over = False
         if not self._files.policy.may_report_game_count(self._node.name):
@@ -103,7 +103,7 @@ class GuestReplicator:
         else:
             self._duty.record_failure(f"{peer} has not copied the newest shard")
 
-        # The last guest to leave sends the leader as much as it takes. Otherwise the leader gets only a sample.
+        # The last guest to leave sends as many shards as the leader accepts. Otherwise the leader gets only a sample.
         if peer is None and (is_leaving or alive.me in alive.draining) and not self._is_archive_full:
             await self._archive_on_leader(unarchived[:OFFERS_MAX], len(alive.audited))
         elif self._node.clock() >= self._archive_at:
@@ -133,6 +133,7 @@ class GuestReplicator:
             self._copied_to[ref.sha256] = peer
 
     async def _archive_on_leader(self, refs: Sequence[FileRef], guests: int) -> None:
+        """Offer shards to the leader, and schedule the next offer so that all `guests` share its archive rate."""
         leader = current_leader(self._node.state)
         for ref in refs:
             self._is_archive_full = leader is None or not await self._offer_shard(ref, leader)

@@ -48,8 +48,10 @@ class AuditPolicySync:
         self._withdrawn = withdrawn
         self._leader_choice: NodeTrustOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf
-        self._outdated_epoch: int | None = None  # epoch of a leader without a policy, which would log every request
-        self._probe_at: dict[tuple[str, int], float] = {}  # by member and session; never again once it has responded
+        # The epoch of a leader that is too old to have a policy; it is not polled again, as it logs every request.
+        self._outdated_epoch: int | None = None
+        # When to probe next, by member and session; infinite once the member has responded.
+        self._probe_at: dict[tuple[str, int], float] = {}
         self._outdated: set[tuple[str, int]] = set()
         self.service = periodic_service("AUDIT_POLICY", PASS_S, self.decide_or_poll_policy, timeout_s=12 * CALL_S)
 

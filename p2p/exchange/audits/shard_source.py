@@ -1,7 +1,7 @@
 """GuestShardSource: lists the recent shards of audited guests, and fetches them without replaying them.
 
-Trainings replay what they read, and audits check how it was played. Here a shard only has to match its listing and a
-job. Every copy remembers its producer, so that it can be deleted if that guest is withdrawn.
+Training runs replay the games that they read, and audits check how the games were played. So here a shard only has to
+match its listing and a job. Each copy records its producer, so that it can be deleted if that guest is withdrawn.
 """
 
 import asyncio
@@ -96,10 +96,7 @@ class GuestShardSource:
         return holders
 
     async def fetch(self, ref: FileRef, holders: Sequence[str]) -> None:
-        """Fetch a shard whose `guest` names its producer.
-
-        Raises FetchError or StorageError if it is not here after that.
-        """
+        """Fetch a shard that the guest `ref.guest` has produced. Raises FetchError or StorageError if that fails."""
 
         async def validate(_path: Path, manifest: bytes) -> None:
             if problem := self.find_manifest_mismatch(ref, ShardManifest.parse(manifest)):
@@ -114,10 +111,11 @@ class GuestShardSource:
         return self._files.requested_selfplay().mismatch_reason(ref.guest or "", manifest)
 
     async def accept_shard_offer(self, ref: FileRef, guest: str) -> bool:
-        """Copy a shard that an audited guest has written, and return whether it is here."""
+        """Copy a shard that an audited guest has written. Returns whether this node now has it."""
         now = self._node.clock()
         if guest in self._files.withdrawn or not is_auditable(ref, now):
             return False
+        # This node is the archive, whose intake is rate-limited.
         if not self._files.policy.is_audited_guest(self._node.name):
             if not self._archive.fill_fraction(now):
                 return False

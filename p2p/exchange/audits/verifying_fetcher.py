@@ -42,7 +42,7 @@ REJECTED_MAX = 100_000  # how many rejected shards are remembered
 
 
 class VerifyingShardFetcher:
-    """The other nodes as a source of shards."""
+    """Fetches shards from other nodes, and verifies and counts those that come from guests."""
 
     def __init__(self, files: FileExchangeContext, reader: ShardReaderProcess) -> None:
         self._files = files
@@ -50,14 +50,14 @@ class VerifyingShardFetcher:
         self._reader = reader
         self._compared: dict[str, AuditCounts] = defaultdict(AuditCounts)  # results of audit searches, by guest
         self._coverage: dict[str, LowCoverageDetector] = defaultdict(LowCoverageDetector)  # by guest
-        self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
+        self._budgets: dict[str, TokenBucket] = {}  # the time left for audit searches, by guest
         self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
         self._blocked_until: dict[str, float] = {}  # by guest
         self._counted_until: dict[str, dict[str, float]] = {}  # by guest and configuration
 
     @property
     def blocked_guests(self) -> frozenset[str]:
-        """The guests of which no shard is fetched now."""
+        """The guests whose shards are currently not being fetched."""
         now = self._node.clock()
         blocked = frozenset(guest for guest, until in self._blocked_until.items() if until > now)
         return blocked | self._files.withdrawn.withdrawn_member_reasons.keys()
@@ -93,9 +93,9 @@ class VerifyingShardFetcher:
         return {sha256: holders[sha256] for sha256, producer in producers if producer not in self._files.withdrawn}
 
     def without_already_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
-        """Drop the shards that only one of `guests` lists, and that counted before this node became its neighbour.
+        """Drop the shards that only `guests` list and that were counted before this node became their neighbour.
 
-        In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
+        In a large cluster, the node that counted them may no longer be a neighbour, and they must not count twice.
         """
         # Remember how far each guest was counted when it first appeared here.
         learners = self._node.state.learners.values()
@@ -114,34 +114,36 @@ class VerifyingShardFetcher:
         def has_counted(node: str, ref: FileRef) -> bool:
             return node in counted_until and ref.at <= counted_until[node].get(ref.game, -1)
 
-        return {sha256: held for sha256, held in holders.items() if not has_counted(*held[0])}  # guests come last
+        # Guests come last among the holders, so if the first holder is a guest, all are.
+        return {sha256: held for sha256, held in holders.items() if not has_counted(*held[0])}
 
     def _find_producing_guest(self, holdings: Sequence[tuple[str, FileRef]]) -> str | None:
-        node, ref = holdings[0]  # guests come last
+        node, ref = holdings[0]  # this is a guest only if all holders are guests
         listing_guest = node if ref.own and self._node.state.is_guest(node) else None
         return ref.guest or listing_guest or self._files.table.guests.find_producer(ref.game, ref.stem)
 
     async def fetch(
         self, ref: FileRef, holders: Holders, guests: Collection[str], throttle: Throttle = no_throttle
     ) -> Path:
-        """Fetch a shard from its holders. Raises FetchError or StorageError if it is not here after that."""
+        """Fetch a shard from its holders. Raises FetchError or StorageError if that fails."""
         holdings = holders[ref.sha256]
         nodes = [node for node, _ in holdings]
         if not set(guests).issuperset(nodes):
             return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
 
+        # Only guests hold the shard, so it must be verified. Its producer is held responsible, if that still has it.
         guest, ref = next(((node, held_ref) for node, held_ref in holdings if held_ref.own), holdings[0])
         try:
             await self._fetch_merge_parts(ref, holders, guests)
-            read = partial(self._verify_and_count_games, guest, ref)
-            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
+            verify = partial(self._verify_and_count_games, guest, ref)
+            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, verify)
         except (FetchError, StorageError):
             if ref.sha256 not in self._files.table.rejected:
                 self._block_guest(guest, SILENT_BLOCK_S)
             raise
 
     async def _fetch_merge_parts(self, merged: FileRef, holders: Holders, guests: Collection[str]) -> None:
-        """Fetch the parts of a merged shard that are not here, because it is compared with them."""
+        """Fetch the missing parts of a merged shard, which is verified by comparing it with them."""
         local_stems = {path.stem for path in await asyncio.to_thread(self._local_merge_parts, merged)}
         missing = {*merged.parts} - local_stems
         if not missing:
@@ -160,13 +162,14 @@ class VerifyingShardFetcher:
 
         Raises FetchError if it must not be kept. `path` is that of its arrays, with the manifest beside them.
         """
-        parsed = ShardManifest.parse(manifest)
-        result = ShardCheckResponse(problem=self._find_manifest_mismatch(ref, parsed))
+        parsed_manifest = ShardManifest.parse(manifest)
+        result = ShardCheckResponse(problem=self._find_manifest_mismatch(ref, parsed_manifest))
         if not result.problem and ref.parts:
             result = await self._verify_merged_shard(guest, ref, path)
         elif not result.problem:
-            result = await self._replay_and_audit(guest, parsed, path)
+            result = await self._replay_and_audit(guest, parsed_manifest, path)
 
+        # Proof of false games withdraws the guest. Any other problem only blocks it for a while.
         if result.is_false:
             await self._withdraw_guest(guest, ref, result.problem)
         if result.problem:
@@ -197,15 +200,18 @@ class VerifyingShardFetcher:
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
 
     async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardCheckResponse:
-        """Replay a shard, and audit some of its games: fewer as the guest's part of the budget runs out."""
+        """Replay a shard and audit some of its games. Fewer are audited as the guest's search budget runs out."""
         if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject_shard(guest, manifest.blob.sha256, problem)
 
         player = await self._files.fetch_shard_player_net(manifest)
+
+        # The guests get equal shares of the time that this node may spend on audit searches.
         self._budgets = {name: bucket for name, bucket in self._budgets.items() if name in self._node.state.members}
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
         share = self._compared[guest].next_audit_share * budget.fill_fraction(self._node.clock())
+
         query = ShardCheckRequest(
             shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES, limit_s=SEARCH_S
         )
@@ -224,7 +230,7 @@ class VerifyingShardFetcher:
         return result
 
     def _reject_shard(self, guest: str, sha256: str, reason: str) -> NoReturn:
-        """Never fetch a shard again. An honest guest may have such shards after a long absence."""
+        """Discard a shard for good without blocking its guest: an honest one may have it after a long absence."""
         rejected = self._files.table.rejected
         rejected[sha256] = None
         self._rejections[guest] = reason

@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 
 class DrainHandover:
-    """Fetches files that only such nodes hold, and finds what only one node has."""
+    """Copies the files that only draining or spot nodes hold, and lists the files that have no second copy."""
 
     def __init__(self, files: FileExchangeContext, guests: GuestResultHandover) -> None:
         self._guests = guests
@@ -41,7 +41,10 @@ class DrainHandover:
         self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
 
     async def copy_at_risk_files(self) -> int:
-        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read. Returns how many arrived."""
+        """Copy files from draining and spot nodes, and return how many arrived.
+
+        This uses the manifests that SHARD_SYNC has already read.
+        """
         alive = self._files.live_nodes()
         at_risk_files = await self._find_at_risk_files(alive.without_audited_guests)
         if alive.audited:
@@ -77,6 +80,7 @@ class DrainHandover:
             await asyncio.sleep(pause_s)
             alive = self._files.live_nodes().without_audited_guests
             await self._files.peers.refresh(alive.nodes)
+            # There is no manifest of that node.
             if node != alive.me and node not in self._files.peers.installed_champions:
                 return None
             local_refs = (await self._files.catalogue.current_snapshot()).refs

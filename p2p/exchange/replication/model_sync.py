@@ -62,13 +62,16 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class MissingFile:
-    """A file that is not here: a net, by its digest, or a gauntlet or match, by its stem; `maker` should have it."""
+    """A file that this node needs.
+
+    `name` is the digest of a net, or the stem of a gauntlet or match. `maker` is the node that produced the file.
+    """
 
     kind: FileKind
     game: str
     name: str
     maker: str | None
-    is_archival: bool = False  # nothing waits for it
+    is_archival: bool = False  # needed only for backups, so it is fetched last
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +91,7 @@ class ModelReplicator:
     def __init__(self, files: FileExchangeContext) -> None:
         self._files = files
         self._node = files.node
-        self._paused: dict[MissingFile, int] = {}
+        self._paused: dict[MissingFile, int] = {}  # passes left before each file is tried again
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
         self._complete: ClusterState | None = None  # the state for which no file was missing
@@ -147,15 +150,15 @@ class ModelReplicator:
 
     @property
     def unfetchable_nets(self) -> frozenset[str]:
-        """The nets that this node has tried to fetch for LOST_S in vain."""
+        """The nets whose downloads have kept failing, without progress, for LOST_S."""
         return frozenset(net for net, streak in self._failures.items() if streak.last_at - streak.first_at >= LOST_S)
 
     def _record_failure(self, sha256: str) -> None:
         """Extend a net's streak of failed fetches, or start a new streak if more of the file has arrived."""
         now = monotonic()
         old_streak = self._failures.get(sha256)
-        file = self._files.fetcher.incoming.get(sha256)
-        share = 0.0 if file is None else file.received_fraction
+        download = self._files.fetcher.incoming.get(sha256)
+        share = 0.0 if download is None else download.received_fraction
         streak = FetchFailureStreak(now, now, share)
         if old_streak is not None and share <= old_streak.share:
             streak = replace(old_streak, last_at=now)
@@ -180,6 +183,7 @@ class ModelReplicator:
         return PendingNetDownload(share=share, problem=problem)
 
     def _list_missing_files(self, state: ClusterState) -> list[MissingFile]:
+        """Return the files that this node needs, given its role, but does not have. Reads the disk."""
         needed_files = files_all_nodes_need(state)
         if current_leader(state) == self._node.name:
             needed_files = chain(needed_files, files_leader_needs(state, self._node.folder))
@@ -216,6 +220,7 @@ class ModelReplicator:
         return True
 
     def _pause_passes(self, file: MissingFile) -> int:
+        """Return for how many passes a file is skipped after its fetch has failed."""
         is_repeated = file in self._problems
         if file.kind != "net" and not is_repeated:
             return 1  # a node lists a result a moment after it has reported it, and a promotion is waiting
@@ -228,7 +233,8 @@ class ModelReplicator:
         self._served_at[file.game] = monotonic()
         if file in self._problems and current_leader(self._node.state) == self._node.name:
             alive = self._files.live_nodes()
-            # A fleet's lists would fill the leader's link; `fetch_net` tries the players among them anyway.
+            # Audited guests are left out, because their many manifests would saturate the leader's link. `fetch_net`
+            # tries those that play this configuration anyway.
             await self._files.peers.refresh(alive.without_audited_guests.nodes - {alive.me})
         await self._files.fetch_net(file.game, file.name)
         if self._uses_ephemeral_strategy(file.game, file.name):
@@ -250,7 +256,7 @@ class ModelReplicator:
 
 
 class ChampionInstallMonitor:
-    """Monitors at every poll that this node gets each champion installed, whichever step fails or hangs."""
+    """Tracks the installation of champions as a duty, so that a stall is reported whichever step causes it."""
 
     def __init__(self, node: LocalNode, get_awaited: Callable[[], Mapping[str, PendingNetDownload]]) -> None:
         """Register the duty of distribution.
@@ -259,7 +265,7 @@ class ChampionInstallMonitor:
         """
         self._node = node
         self._get_awaited = get_awaited
-        self._shares: dict[str, float] = {}  # the most that has arrived of each awaited net
+        self._shares: dict[str, float] = {}  # the largest downloaded fraction so far, by awaited net
         self._installed = set[str]()
         self._duty = node.duties.register(
             DISTRIBUTION,
@@ -277,7 +283,7 @@ class ChampionInstallMonitor:
             self._duty.record_failure(errors[0])
         elif installed - self._installed:
             self._duty.record_success()
-        # A complete file is no progress: with frequent promotions that would hide a broken installer.
+        # A complete file does not count as progress: with frequent promotions that would hide a broken installer.
         if any(self._shares.get(sha256, 0.0) < net.share < 1 for sha256, net in awaited.items()):
             self._duty.record_progress()
         self._shares = {sha256: max(net.share, self._shares.get(sha256, 0.0)) for sha256, net in awaited.items()}
@@ -295,7 +301,7 @@ def files_all_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
 
 
 def files_own_nodes_need(state: ClusterState) -> Iterator[MissingFile]:
-    """Yield the nets that must survive. Pure."""
+    """Yield the nets that a complete backup must contain. Pure."""
     for sha256, net in essential_nets(state).items():
         trainer = node_that_trained_net(state, net.game, sha256)
         yield MissingFile("net", net.game, sha256, trainer, is_archival=True)
@@ -311,7 +317,7 @@ def files_leader_needs(state: ClusterState, folder: NodeFolder) -> Iterator[Miss
         if net is None or net.gauntlet is None:
             continue
         yield MissingFile("net", learner.game, net.sha256, node_that_trained_net(state, learner.game, net.sha256))
-        with suppress(StorageError):  # it is not here yet
+        with suppress(StorageError):  # the gauntlet's file has not arrived yet
             for matchup in read_gauntlet(folder.gauntlet(learner.game, net.gauntlet)).rows:
                 yield MissingFile("match", learner.game, matchup.match, _find_gauntlet_node(state, net.gauntlet))
 

@@ -77,8 +77,9 @@ class GauntletPartFetcher:
         return len(stale)
 
     async def _write_part_list(self, job: Job, parts: tuple[Job, ...]) -> None:
-        chunks = await asyncio.to_thread(lambda: tuple(self._list_delegated_parts(parts)))
-        offer = offer_file.DelegatedChunkList(parts=chunks[-offer_file.PARTS_MAX :])
+        """Update a gauntlet's offer file, if its list of delegated parts has changed."""
+        delegated_parts = await asyncio.to_thread(lambda: tuple(self._list_delegated_parts(parts)))
+        offer = offer_file.DelegatedChunkList(parts=delegated_parts[-offer_file.PARTS_MAX :])
         path = self._node.folder.offered_parts(job.id)
         if offer == self._offers.get(job.id) or not await asyncio.to_thread(path.parent.exists):
             return

@@ -5,9 +5,9 @@ computes from the names of the producer and the live nodes. So no coordination i
 only what it held. What a node produces on one day goes to the same node, which thus holds a merged shard with its
 parts.
 
-Where there are nodes that are not spot instances, one of them is chosen. Copies on a draining node do not count,
-because its machine may soon be switched off. Copies that guests report count only where there are too few other
-nodes. Of a shard that only guests hold, one node takes the first copy, replays the games, and counts them.
+At least one copy goes to a node that is not a spot instance, if there is such a node. Copies on a draining node do not
+count, because its machine may soon be switched off. Copies on guests count only if there are too few other nodes. If
+only guests hold a shard, a single node takes the first copy, replays the games, and counts them.
 
 In a large cluster no node knows what all others hold. There the live nodes form a ring, ordered by the digests of their
 names. A node's successor, the next suitable node, copies every file of it that has too few replicas. So a node polls
@@ -82,7 +82,7 @@ class LiveNodes:
     spot: frozenset[str] = frozenset()
     draining: frozenset[str] = frozenset()
     guests: frozenset[str] = frozenset()
-    on_ring: frozenset[str] = frozenset()  # those that copy by the ring; none in a small cluster
+    on_ring: frozenset[str] = frozenset()  # the nodes that place copies by the ring; empty in a small cluster
     audited: frozenset[str] = frozenset()  # guests that keep their shards among themselves (guest_replicator.py)
 
     @cached_property
@@ -93,7 +93,7 @@ class LiveNodes:
 
     @cached_property
     def guest_ring(self) -> ReplicaRing:
-        """The ring on which each audited guest has the second copies of the one before it."""
+        """The ring of audited guests, on which each holds the second copies of its predecessor's shards."""
         return ReplicaRing(self.audited, (self.audited - self.draining,))
 
     @cached_property
@@ -149,9 +149,9 @@ def holder_names(holdings: Iterable[tuple[str, FileRef]]) -> list[str]:
 
 
 def choose_replica_nodes(key: str, producers: Collection[str], alive: LiveNodes) -> tuple[str, ...]:
-    """Return the nodes that should hold a shard: live producers, then others in the order of a key.
+    """Return the nodes that should hold a shard: its live producers, then others by rendezvous hashing of `key`.
 
-    Guests are among them only where there are too few other nodes.
+    Guests are chosen only if there are too few other nodes.
     """
     eligible = alive.non_guest_nodes if len(alive.non_guest_nodes) >= alive.target_replica_count else alive.non_draining
     live_producers = eligible & frozenset(producers)
@@ -182,7 +182,7 @@ def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], a
     producers = [node for node, held_ref in holdings if held_ref.own]
     if own_producers := [node for node in producers if node not in alive.guests]:
         key = f"{min(own_producers)} {ref.at // DAY_S}"
-    else:  # one node counts all games of a guest, whatever it says of them
+    else:  # the key omits the date, which the guest controls, so that one node counts all its games
         key = min(producers, default=ref.sha256)
 
     if alive.non_guest_nodes and alive.guests.issuperset(holder_names(holdings)):
@@ -193,7 +193,7 @@ def choose_copy_targets(ref: FileRef, holdings: Sequence[tuple[str, FileRef]], a
 def missing_assigned_shards(known: Holders, mine: Collection[str], alive: LiveNodes) -> list[FileRef]:
     """Return the shards that this node should hold and does not, newest first.
 
-    `known`: the live nodes that hold a shard, without this one, by digest; `mine`: the digests that are here.
+    `known` has the other live nodes that hold each shard, by digest. `mine` has the digests of this node's shards.
     """
     missing_refs = []
     for sha256, holdings in known.items():
@@ -210,8 +210,8 @@ def durable_merged_shards(
 ) -> list[tuple[FileRef, list[str]]]:
     """Return the merged shards that enough nodes hold, with these nodes.
 
-    `mine`: the shards that are here; `others`: those of the other live nodes, by digest. Those in `wrong`
-    are left out: they lack games of the shards that they name.
+    `mine` has this node's shards, and `others` those of the other live nodes, by digest. `wrong` has the digests of
+    merged shards that lack games of their parts; these are left out.
     """
     merged = {ref.sha256: (ref, [alive.me]) for ref in mine if ref.parts}
     for sha256, holdings in others.items():
@@ -231,28 +231,28 @@ def superseded_shards(
 def fit_shards_to_quota(
     held: Iterable[FileRef], wanted: Iterable[FileRef], quota_bytes: int
 ) -> tuple[list[FileRef], list[FileRef]]:
-    """Return which shards to fetch and which fetched ones to remove, so that the newest fit into the quota."""
+    """Return the shards to fetch and the copies to delete, so that the newest shards fit into the quota."""
     held = list(held)
     held_digests = {ref.sha256 for ref in held}
     left_bytes = quota_bytes
-    fetch = []
-    drop = []
+    to_fetch = []
+    to_delete = []
     for ref in sorted([*held, *wanted], key=lambda ref: ref.newest_first_key):
         left_bytes -= ref.size_bytes
         if left_bytes >= 0 and ref.sha256 not in held_digests:
-            fetch.append(ref)
+            to_fetch.append(ref)
         elif left_bytes < 0 and ref.sha256 in held_digests:
-            drop.append(ref)
-    return fetch, drop
+            to_delete.append(ref)
+    return to_fetch, to_delete
 
 
 def find_unavailable_shards(
     silent: Mapping[str, Collection[FileRef]], available: Collection[str], merged: Collection[str] = ()
 ) -> tuple[MissingShards, ...]:
-    """Return what silent nodes held last and nobody else holds, by configuration and nodes.
+    """Return the shards that only silent nodes hold, grouped by configuration and holders.
 
-    `silent` has the last known files by silent node, `available` the digests that are here or on live nodes, `merged`
-    the names of shards that merged ones have replaced.
+    `silent` has the last known files of each silent node. `available` has the digests that live nodes hold, including
+    this one. `merged` has the names of the shards that merged shards have replaced.
     """
     holders: dict[str, list[str]] = {}
     refs: dict[str, FileRef] = {}

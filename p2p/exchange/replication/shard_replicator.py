@@ -54,7 +54,7 @@ logger = logging.getLogger(__name__)
 
 
 class ShardReplicator:
-    """Fetches shards of other nodes and tracks which own ones are announced."""
+    """Copies the shards of other nodes, and tracks which of this node's shards have enough copies to count."""
 
     what = "games"
 
@@ -155,7 +155,8 @@ class ShardReplicator:
     ) -> None:
         """Note in the table of shards which ones only silent nodes hold."""
         available = {*(holders.keys() - self._paused.keys()), *(ref.sha256 for ref in local_refs)}
-        is_audited = self._files.policy.is_audited_guest  # their copies are not listed, so nothing is known of them
+        # Audited guests do not list their copies, so a loss cannot be detected.
+        is_audited = self._files.policy.is_audited_guest
         silent_files = {
             node: refs
             for node, refs in self._files.peers.files_on_silent_nodes(self._node.state.members).items()
@@ -164,7 +165,7 @@ class ShardReplicator:
         self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent_files, available, self._replaced)
 
     async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
-        """Fetch a shard that another node has just written, and return whether it is here."""
+        """Fetch a shard that another node has just written. Returns whether this node now has it."""
         if self._files.policy.is_audited_guest(holder):
             return await self._guest_shards.accept_shard_offer(ref, holder)
         holdings = [(holder, ref)]
@@ -174,7 +175,7 @@ class ShardReplicator:
         if holder in alive.guests:
             is_known = ref.stem in self._replaced or not alive.guests.issuperset(self._files.peers.holders(ref.sha256))
             if is_known or alive.me not in choose_copy_targets(ref, holdings, alive):
-                return False  # its games have counted, or another node takes it and counts them
+                return False  # its games are already counted, or another node will copy and count them
         return await self._fetch_all([ref], {ref.sha256: holdings}) == 1
 
     def planned_fetches(self) -> Iterator[PlannedDownload]:
@@ -182,12 +183,13 @@ class ShardReplicator:
         alive = self._files.live_nodes().without_audited_guests
         local_refs = self._table.list_shards_blocking()
         holders = self._find_shard_holders(alive)
-        fetch, _ = self._fit_to_quota(local_refs, self._shards_to_fetch(local_refs, holders, alive), holders, alive)
-        for ref in fetch:
+        to_fetch, _ = self._fit_to_quota(local_refs, self._shards_to_fetch(local_refs, holders, alive), holders, alive)
+        for ref in to_fetch:
             nodes = tuple(holder_names(holders[ref.sha256]))
             yield PlannedDownload(kind="shard", game=ref.game, name=ref.sha256, size_bytes=ref.size_bytes, nodes=nodes)
 
     def _find_shard_holders(self, alive: LiveNodes) -> Holders:
+        """Return the neighbours that hold each shard, omitting guests' shards that are withdrawn or already counted."""
         listed = self._files.peers.holders_by_digest("shard", among=alive.polled_neighbours)
         holders = self._source.without_withdrawn(listed)
         counted_elsewhere = set(filter(self._files.policy.is_audit_suspended, alive.guests))
@@ -209,6 +211,7 @@ class ShardReplicator:
         return superseded_shards(local_refs, holders, alive, self._table.false_merges)
 
     def _shards_to_fetch(self, local_refs: Collection[FileRef], holders: Holders, alive: LiveNodes) -> list[FileRef]:
+        """Return the missing shards assigned to this node, except merged, blocked, rejected and expired ones."""
         superseded_stems = self._superseded_shards(local_refs, holders, alive)
         wanted = missing_assigned_shards(holders, {ref.sha256 for ref in local_refs}, alive)
         usable = self._drop_blocked_guests(holders)
@@ -243,6 +246,7 @@ class ShardReplicator:
             asyncio.get_running_loop().call_later(SOON_S, self.passes.wake.set)
 
     def _mark_durable_shards(self, local_refs: Iterable[FileRef], holders: Holders, alive: LiveNodes) -> None:
+        """Announce the shards of this node that now have enough copies, so that their games count."""
         pending = (ref for ref in local_refs if ref.own and ref.stem not in self._table.announced)
         durable = (ref for ref in pending if alive.is_durable([alive.me, *holder_names(holders.get(ref.sha256, ()))]))
         self._table.mark_replicated(ref.stem for ref in durable)

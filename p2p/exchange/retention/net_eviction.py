@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.tasks import required_nets
 
-NEWEST = 20  # nets of a configuration that stay on an own node, whatever became of them
+NEWEST = 20  # an own node keeps this many of a configuration's newest nets, whatever their status
 NEWEST_MIN = 2  # this many stay even if they exceed NEWEST_BYTES
 NEWEST_BYTES = 2_000_000_000  # size limit of the newest nets of all configurations together
 RENTED_CACHE_BYTES = 2_000_000_000  # space for nets that a rented machine does not need now
@@ -46,6 +46,7 @@ def unneeded_nets(state: ClusterState) -> frozenset[str]:
     """Return the nets that are not new, promotable or retained, and that no job or experiment needs."""
     old_nets = set[str]()
     for learner in state.learners.values():
+        # Keep as many of the newest nets as fit into this configuration's share of NEWEST_BYTES.
         nets = list(learner.nets.values())
         largest_bytes = max([1, *(net.size_bytes for net in nets[-NEWEST:])])
         fitting_count = NEWEST_BYTES // len(state.learners) // largest_bytes

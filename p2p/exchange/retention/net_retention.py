@@ -1,7 +1,7 @@
 """NET_RETENTION: deletes nets and saved training states that are no longer needed, so that a node can train for months.
 
-Every training makes a net, and every node that plays with it fetches it. What became of it stays in the state.
-net_eviction.py chooses the nets.
+Every training run makes a net, and every node that plays with it fetches it. The state keeps its record of a net after
+the file is deleted. net_eviction.py chooses which nets to delete.
 """
 
 import asyncio

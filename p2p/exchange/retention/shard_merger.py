@@ -34,7 +34,7 @@ from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 POLL_S = 300.0
 AGE_S = 1800.0  # shards are merged at this age, by which other nodes have copied them
-NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
+NEW_PART = 20  # a merge reads all manifests, so with many shards it waits until 1/20 of them can be merged
 MERGE_S = 3600.0  # timeout for merging all shards of a configuration
 READ_MAX = 100  # merged shards that are compared with their parts in one pass
 BAD_MERGES_MAX = 10_000  # merged shards that are remembered because they lack games
@@ -56,7 +56,8 @@ class ShardMerger:
         self._node = files.node
         self._source = source
         self._reader = reader
-        self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
+        # When this node first saw each shard listed as a part of a merged shard.
+        self._replaced_at: dict[str, float] = {}
         self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
         self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * POLL_S)
         self.service = periodic_service("SHARD_MERGER", POLL_S, self.run_pass, timeout_s=2 * MERGE_S)
@@ -80,13 +81,13 @@ class ShardMerger:
             own_refs = [ref for ref in local_refs if ref.game == game and ref.own]
             newest = max((ref.at for ref in own_refs), default=0)
             due_refs = [ref for ref in own_refs if not ref.parts and is_merge_due(ref.rows, ref.at, newest, cutoff_at)]
-            count = sum(ref.stem not in replaced for ref in due_refs)
-            has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own_refs) // NEW_PART)
+            mergeable_count = sum(ref.stem not in replaced for ref in due_refs)
+            has_enough = mergeable_count >= self._left.get(game, 0) + max(PARTS_MAX, len(own_refs) // NEW_PART)
             if not has_enough:
                 continue
             merged_count = await self._run_merge_process(game, cutoff_at)
             if merged_count is not None:
-                self._left[game] = count - PARTS_MAX * merged_count
+                self._left[game] = mergeable_count - PARTS_MAX * merged_count
 
         # A part may go once every training that was queued before its replacement has ended.
         now = self._node.clock()
@@ -122,7 +123,7 @@ class ShardMerger:
         except (FetchError, StorageError) as error:
             logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
             return ()
-        if local_path is None:
+        if local_path is None:  # the merged shard was fetched only for this check
             await asyncio.to_thread(self._files.table.delete, [merged])
 
         contained_parts = [part for part in parts if part.stem in response.found]

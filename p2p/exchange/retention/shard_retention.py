@@ -1,8 +1,8 @@
 """SHARD_RETENTION: deletes old games when the disk gets full, so that a node can learn for months.
 
-Only games that training can no longer need are deleted, oldest first, and first those that other nodes hold too. The
-counts in the state remember them. An audited guest is not an archive: it deletes what has left the replay window at
-once, and newer copies too if its disk is small.
+Only games that training no longer needs are deleted: first those that other nodes hold too, and oldest first. They
+still count in the state's totals. An audited guest is not an archive: it deletes shards as soon as they leave the
+replay window, and newer copies too if its disk is small.
 """
 
 import asyncio
@@ -90,8 +90,10 @@ class ShardRetention:
         unused = [ref for ref in local_refs if ref.game not in games_in_training or ref.at < starts[ref.game]]
         chosen = choose_guest_evictions(unused, starts, shortage)
         await asyncio.to_thread(table.delete, chosen)
-        if recent := sum(ref.at >= starts[ref.game] for ref in chosen):
-            logger.warning("SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent)
+        if recent_count := sum(ref.at >= starts[ref.game] for ref in chosen):
+            logger.warning(
+                "SHARD_RETENTION: the disk is nearly full; deleting %d copies of recent shards", recent_count
+            )
 
 
 def choose_guest_evictions(mine: Iterable[FileRef], starts: Mapping[str, float], shortage: int) -> list[FileRef]:

@@ -17,23 +17,23 @@ from p2p.exchange.transfer.relay_chain import DEFAULT_MBIT
 MBIT_BYTES = 125_000
 MIN_BYTES_S = 1_000_000  # a slower download would exceed the time limits for a holder
 BURST_S = 1.0
-MEASURED_BYTES_MIN = 4 << 20  # fewer fit into the buffers of the system, so that sending them seems to take no time
+MEASURED_BYTES_MIN = 4 << 20  # smaller transfers fit into the socket buffers, so they seem to take no time
 MBIT_MAX = 1 << 20
-MEASUREMENTS_MAX = 8  # latest measurements
-# The lowest comes first.
+MEASUREMENTS_MAX = 8  # how many recent measurements are kept
+# Lower numbers are more urgent.
 URGENCY: dict[FileKind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
 YIELD_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
 
 
 class BandwidthLimiter:
-    """Limits all downloads that share it, together; each calls it with the bytes received. 0 bytes/s: no limit."""
+    """A rate limit that downloads share. Each calls it with the bytes that it receives. A rate of 0 is unlimited."""
 
     def __init__(self, bytes_s: float) -> None:
         self._bytes_s = max(bytes_s, MIN_BYTES_S) if bytes_s > 0 else 0.0
         self._free_at = -math.inf  # time from which the bytes received so far fit the limit
 
     async def __call__(self, size: int) -> None:
-        """Wait as long as this many bytes take."""
+        """Wait until receiving `size` more bytes is within the rate limit."""
         wait_s = self.reserve_delay_s(size, asyncio.get_running_loop().time())
         if wait_s > 0:
             await asyncio.sleep(wait_s)
@@ -53,7 +53,7 @@ class UploadSpeedMeter:
         self._measured: deque[int] = deque(maxlen=MEASUREMENTS_MAX)
 
     def record_transfer(self, size_bytes: int, writing_s: float) -> None:
-        """Record a transfer. `writing_s` is the time for which the connection took no more data."""
+        """Record an upload. `writing_s` is the time spent waiting for the connection to accept data."""
         if size_bytes >= MEASURED_BYTES_MIN:
             mbit_s = int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6))
             self._measured.append(max(1, min(MBIT_MAX, mbit_s)))
@@ -65,12 +65,12 @@ class UploadSpeedMeter:
 
 
 class TransferSlots:
-    """Slots for a number of transfers at once; for the event loop's thread."""
+    """Limits the number of concurrent transfers, and starts the most urgent first. Use it only on the event loop."""
 
     def __init__(self, count: int) -> None:
         self._free = count
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-        self._number = 0
+        self._number = 0  # numbers the waiters, so that equally urgent ones start in order of arrival
         self._active: Counter[int] = Counter()  # transfers by urgency
         self._changed = asyncio.Event()  # set when the next transfer ends
 
@@ -114,7 +114,7 @@ class TransferSlots:
         try:
             await turn
         except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():  # it got the slot in the same moment
+            if turn.done() and not turn.cancelled():  # the slot was granted just before the cancellation
                 self._release()
             raise
 

@@ -64,19 +64,19 @@ def blob_handlers(
     async def manifest(request: web.Request) -> web.Response:
         kind = _parse_kind(get_query_param(request, "kind"))
         game = _parse_game(get_query_param(request, "game"))
-        contents = await catalogue.current_snapshot()
-        refs = contents.filter_refs(kind, game)
+        snapshot = await catalogue.current_snapshot()
+        refs = snapshot.filter_refs(kind, game)
         cursor = get_query_param(request, "cursor")
-        unchanged = request.query.get("unless") == contents.root
-        change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
-        if unchanged or change:
-            page = change.new if change else ()
+        unchanged = request.query.get("unless") == snapshot.root
+        delta = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
+        if unchanged or delta:
+            page = delta.new if delta else ()
             next_cursor = None
         else:
             page, next_cursor = _read_page(refs, cursor)
 
         response = ManifestPage(
-            root=contents.root,
+            root=snapshot.root,
             total=len(refs),
             refs=page,
             next=next_cursor,
@@ -84,8 +84,8 @@ def blob_handlers(
             awaited=dict(awaited()),
             withdrawn=dict(withdrawn()),
             receipts=dict(get_receipts()) if parse_int_param(request, "receipts", 0, 1, 0) else {},
-            since=None if change is None else change.before,
-            gone=() if change is None else change.gone,
+            since=None if delta is None else delta.before,
+            gone=() if delta is None else delta.gone,
         )
         return raw_json_response(await asyncio.to_thread(response.model_dump_json))
 
@@ -145,16 +145,16 @@ async def send_file(
         except UnsatisfiableRangeError:
             return web.Response(status=416, headers={**headers, "Content-Range": f"bytes */{size}"})
 
-        part = range(size) if requested is None else requested
+        byte_range = range(size) if requested is None else requested
         if requested is not None:
-            headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+            headers["Content-Range"] = f"bytes {byte_range.start}-{byte_range.stop - 1}/{size}"
         response = web.StreamResponse(status=200 if requested is None else 206, headers=headers)
         read = _negotiate_encoding(request, response)
         if "Content-Encoding" not in response.headers:
-            response.content_length = len(part)
+            response.content_length = len(byte_range)
         await response.prepare(request)
         if request.method != "HEAD":
-            await _stream_range(response, partial(read, handle), part, speed)
+            await _stream_range(response, partial(read, handle), byte_range, speed)
         return response
     finally:
         await asyncio.to_thread(os.close, handle)
@@ -171,7 +171,7 @@ def parse_range_header(header: str | None, size: int) -> range | None:
     if match is None or not (match[1] or match[2]):
         return None
     first, last = match.groups()
-    if not first:  # the last bytes, as many as `last` says
+    if not first:  # `bytes=-N` requests the last N bytes
         if int(last) == 0 or size == 0:
             raise UnsatisfiableRangeError
         return range(max(0, size - int(last)), size)
@@ -192,28 +192,28 @@ async def _stream_partial_download(
     size = file.content.size_bytes
     chunk_bytes = file.content.chunk_bytes
     try:
-        part = parse_range_header(request.headers.get("Range"), size)
+        byte_range = parse_range_header(request.headers.get("Range"), size)
     except UnsatisfiableRangeError:
-        part = None
-    if part is None or part.start % chunk_bytes:
+        byte_range = None
+    if byte_range is None or byte_range.start % chunk_bytes:
         raise RequestError("for a file that is still being fetched, request a range that starts at a chunk boundary")
-    handle = file.open_reader()  # at once, because the file may be forgotten while this waits
+    handle = file.open_reader()  # open it before waiting, because the download may close its file meanwhile
     try:
-        if not await file.wait_for_chunk(part.start // chunk_bytes, wait_s):
+        if not await file.wait_for_chunk(byte_range.start // chunk_bytes, wait_s):
             raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
 
         response = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
-        response.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+        response.headers["Content-Range"] = f"bytes {byte_range.start}-{byte_range.stop - 1}/{size}"
         read = _negotiate_encoding(request, response)
         response.enable_chunked_encoding()
         await response.prepare(request)
 
         sent_bytes = 0
         writing_s = 0.0
-        for start in range(part.start, part.stop, chunk_bytes):
+        for start in range(byte_range.start, byte_range.stop, chunk_bytes):
             if not await file.wait_for_chunk(start // chunk_bytes, wait_s):
                 break
-            chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
+            chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, byte_range.stop - start), start)
             started = monotonic()
             await response.write(chunk)
             sent_bytes += len(chunk)

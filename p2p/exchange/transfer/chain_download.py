@@ -45,7 +45,7 @@ class RelayChainDownload:
         *,
         is_ephemeral: bool,
     ) -> None:
-        """Prepare a download. It takes none of the `slots`, but their transfers give way while the parent sends."""
+        """Prepare a download. It occupies no slot, but slows less urgent transfers while the parent is sending."""
         self._slots = slots
         self._calls = calls
         self._sha256 = incoming.file.sha256
@@ -62,14 +62,14 @@ class RelayChainDownload:
         lost: list[str] = []
         self._chunk_at = self._now()
         while self._now() - self._chunk_at < STARVED_S:
-            run = self._next_missing_chunks()
-            if run is None:
+            chunk_range = self._next_missing_chunks()
+            if chunk_range is None:
                 break
             parent = await self._request_parent(lost)
             if parent is None:
                 break
             try:
-                await self._fetch_from_parent(parent, run)
+                await self._fetch_from_parent(parent, chunk_range)
             except (CallError, InvalidFrameError, BadChunkError, TimeoutError) as error:
                 if not (isinstance(error, CallRefusedError) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
@@ -86,10 +86,10 @@ class RelayChainDownload:
         return range(first, next((index for index in range(first, count) if index in received), count))
 
     async def _fetch_from_parent(self, parent: str, run: range) -> None:
-        """Fetch the first chunks of a run, or all, and store each as soon as it is complete."""
-        content = self._incoming.content
-        first = run.start * content.chunk_bytes
-        stop = min(run.stop * content.chunk_bytes, content.size_bytes)
+        """Request a range of chunks, and store each as it arrives. The parent may end its response early."""
+        chunk_list = self._incoming.content
+        first = run.start * chunk_list.chunk_bytes
+        stop = min(run.stop * chunk_list.chunk_bytes, chunk_list.size_bytes)
         async with (
             asyncio.timeout(self._response_s) as deadline,
             self._calls.fetch_range(

@@ -46,7 +46,7 @@ class ChainParentResponse(BasePeerMessage):
 
 
 class RelayChainPlanner:
-    """The plans that this node makes, and its requests to others."""
+    """Plans relay chains for other nodes, and requests this node's own place in a chain."""
 
     def __init__(
         self, node: str, calls: SignedClient, state: Callable[[], ClusterState], speed: UploadSpeedMeter
@@ -65,7 +65,8 @@ class RelayChainPlanner:
         while len(self._plans) > PLANS_MAX:
             self._plans.popitem(last=False)
         member = self._state().members.get(node)
-        mbit = request.mbit if member is not None and member.addresses else 0  # else it cannot be dialled
+        # A node without addresses cannot be dialled, so it cannot relay.
+        mbit = request.mbit if member is not None and member.addresses else 0
         return ChainParentResponse(parent=plan.assign_parent(node, request.sources, request.lost, mbit))
 
     async def request_parent(

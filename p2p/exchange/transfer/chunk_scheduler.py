@@ -1,8 +1,8 @@
 """ChunkRequestScheduler: decides which chunks of a file to request from which holder. Pure.
 
-Chunks are handed out in runs, from the front of the file. When none is left, an idle holder also gets chunks that a
-busy one has not delivered yet, so that the slowest does not delay the end; the second copy is of no use. Chunks of a
-holder that fails are handed out again, so none is lost.
+Chunks are assigned in runs of consecutive chunks, from the start of the file. Once all are assigned, an idle holder
+also gets chunks that a busy one has not delivered yet (a hedged request), so that the slowest holder does not delay the
+end. If a holder fails, its chunks are assigned again.
 """
 
 from collections.abc import Collection

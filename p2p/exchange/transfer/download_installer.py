@@ -74,7 +74,8 @@ class DownloadInstaller:
         except (FetchError, StorageError):
             await asyncio.to_thread(staged.unlink, missing_ok=True)
             raise
-        await asyncio.to_thread(staged.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
+        # Not in a `finally`: after a cancellation, the importer's process is still reading the file.
+        await asyncio.to_thread(staged.unlink, missing_ok=True)
 
     async def _validate_and_install_shard(
         self, file: PartialFile, target: Path, manifest: bytes, validate: ShardValidator
@@ -88,7 +89,8 @@ class DownloadInstaller:
         def commit() -> None:
             make_folder(target.parent)
             move_atomic(staged, target)
-            move_atomic(staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX))  # last: completes it
+            # The manifest comes last, because it marks the shard as complete.
+            move_atomic(staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX))
 
         try:
             await asyncio.to_thread(stage)

@@ -4,10 +4,11 @@
 
 Only the SHA-256 is trusted. Holders report the digests of a file's chunks; those that report the same list are used
 together, the largest such group first. If the complete file has another digest, the list was wrong and the next group
-is tried. A net is admitted like one that a person adds; a shard must be named by its manifest; a match or gauntlet
-must be readable. Fetches of the same digest run one at a time; an interrupted one continues after a restart.
+is tried. A net is checked like one that a user adds, a shard must match its manifest, and a match or gauntlet must be
+readable. Fetches of the same digest run one at a time; an interrupted one continues after a restart.
 
-A slot is held only while holders send: checking a file and waiting in a chain may depend on other transfers.
+A transfer slot is held only while holders are sending, because checking a file or waiting in a relay chain may depend
+on other transfers.
 
 Many nodes need a new net at the same time, so a net comes from others that fetch it too (relay_chain.py). What
 is missing after that, a broadcast net and any other file come from the holders.
@@ -76,7 +77,7 @@ class _FetchRequest:
 
 
 class FileFetcher:
-    """Fetches files; any number of callers at once."""
+    """Fetches files from other nodes. It can be called concurrently."""
 
     def __init__(
         self,
@@ -100,7 +101,7 @@ class FileFetcher:
         self.receipts: dict[str, NetDownloadReceipt] = {}  # by digest
         self._slots = TransferSlots(FETCHES_MAX)
         self._shard_slots = TransferSlots(SHARD_FETCHES_MAX)
-        self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest, as long as it has callers
+        self._locks = WeakValueDictionary[str, asyncio.Lock]()  # by digest; a lock exists only while callers use it
 
     async def fetch(
         self,
@@ -142,9 +143,9 @@ class FileFetcher:
 
         # Holders may disagree about the file's chunks. Try one group after another until the whole digest matches.
         problems: dict[str, str] = {}  # what was wrong, by holder
-        async for content, group in self._group_holders_by_chunks(request, holders, problems):
+        async for chunk_list, group in self._group_holders_by_chunks(request, holders, problems):
             folder = self._folder.incoming_nets if kind == "net" else self._folder.incoming
-            file = PartialFile(folder, sha256, content)
+            file = PartialFile(folder, sha256, chunk_list)
             async with self.incoming.track_download(file, lingers=kind == "net") as incoming:
                 if kind == "net" and request.strategy != "broadcast":
                     await self._download_through_chain(request, incoming, group)
@@ -157,7 +158,7 @@ class FileFetcher:
 
                 if complete and await asyncio.to_thread(file.verify_or_delete):
                     if kind == "net":
-                        self._catalogue.cache_verified_chunks(sha256, content)
+                        self._catalogue.cache_verified_chunks(sha256, chunk_list)
                         self._record_download_sources(request, incoming)
                     if kind == "shard" and request.ref is not None:
                         await asyncio.to_thread(self._catalogue.shards.guests.record_uncounted_copy, request.ref)
@@ -253,7 +254,8 @@ class FileFetcher:
             content = await asyncio.to_thread(ChunkDigestList.model_validate_json, response)
         except CallError as error:
             problems[holder] = str(error)
-            if isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders
+            # No warning, because callers also try nodes that only might have the file.
+            if isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND:
                 return None
         except ValidationError:
             problems[holder] = f"{holder}: sent no chunk list"
@@ -269,22 +271,26 @@ class FileFetcher:
         sha256 = None if request.ref is None else request.ref.manifest
         if sha256 is None:
             raise FetchError(f"{request}: no node lists this shard's manifest")
-        waiting = list(holders)
-        queried = set[asyncio.Task[bytes]]()
+        untried_holders = list(holders)
+        pending_requests = set[asyncio.Task[bytes]]()
+
+        # Start a request to the next holder whenever one fails, or none has finished within OTHERS_S.
         try:
-            while waiting or queried:
-                if waiting:
-                    queried.add(asyncio.ensure_future(self._fetch_small_blob(waiting.pop(0), sha256)))
-                timeout_s = OTHERS_S if waiting else None
-                done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            while untried_holders or pending_requests:
+                if untried_holders:
+                    pending_requests.add(asyncio.ensure_future(self._fetch_small_blob(untried_holders.pop(0), sha256)))
+                timeout_s = OTHERS_S if untried_holders else None
+                done, pending_requests = await asyncio.wait(
+                    pending_requests, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED
+                )
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
                         download_installer.validate_shard_manifest(content, request.sha256, request.game)
                         return content
         finally:
-            for task in queried:
+            for task in pending_requests:
                 task.cancel()
-            await asyncio.gather(*queried, return_exceptions=True)
+            await asyncio.gather(*pending_requests, return_exceptions=True)
         raise FetchError(f"{request}: none of {', '.join(holders)} has this shard's manifest")
 
     async def _fetch_small_blob(self, holder: str, sha256: str) -> bytes:

@@ -56,7 +56,7 @@ class ParallelDownload:
     def __init__(
         self, calls: SignedClient, incoming: ActiveDownload, limits: DownloadTimeouts, throttle: Throttle
     ) -> None:
-        """Prepare a download. `incoming` knows which chunks are here, and learns of each that comes."""
+        """Prepare a download. `incoming` tracks which chunks have arrived."""
         self._calls = calls
         self._sha256 = incoming.file.sha256
         self._content = incoming.content
@@ -148,9 +148,9 @@ class ParallelDownload:
 async def verify_and_store_chunks(
     sender: str, parts: AsyncIterator[bytes], first: int, incoming: ActiveDownload, throttle: Throttle
 ) -> AsyncIterator[int]:
-    """Verify and store the chunks that come, from number `first` on.
+    """Verify and store the chunks of a stream that starts at index `first`, and yield the index of each.
 
-    Yield the number of each. Raises BadChunkError when one does not match its digest.
+    Raises BadChunkError if a chunk does not match its digest.
     """
     index = first
     async for chunk in rechunk_stream(parts, incoming.content.chunk_bytes, throttle):

@@ -1,7 +1,7 @@
 """Files that are being downloaded: their chunks arrive in any order, survive a restart, and can be relayed to others.
 
-PartialFile is for threads other than the event loop's. No record of progress is kept: opening the file checks which
-chunks have the right digest. Every failure of the disk is a StorageError that says what to do.
+PartialFile blocks, so it must not be used on the event loop. No record of progress is kept: opening the file checks
+which chunks have the right digest. Every failure of the disk is a StorageError that says what to do.
 
 ActiveDownloads is for the event loop's thread. The entry of a net outlives its download by LINGER_S, because the
 catalogue only lists it after a process has checked it. Files are read through open handles, so they may be moved.
@@ -124,7 +124,7 @@ class ActiveDownload:
         return True
 
     def open_reader(self) -> int:
-        """Return a file descriptor of its own for a reader, who closes it."""
+        """Return a new file descriptor for reading the file. The caller must close it."""
         return os.dup(self._handle)
 
     def close(self) -> None:
@@ -144,9 +144,10 @@ class ActiveDownloads:
 
     @asynccontextmanager
     async def track_download(self, file: PartialFile, *, lingers: bool) -> AsyncIterator[ActiveDownload]:
-        """Offer the chunks of a file that the block fetches, and with `lingers` for a while longer.
+        """Make a file's chunks available to other nodes while it is downloaded inside the `async with` block.
 
-        Raises StorageError when there is no space for it.
+        With `lingers`, they stay available for LINGER_S afterwards. Raises StorageError if there is no space for the
+        file.
         """
         received = await asyncio.to_thread(file.create_or_resume)
         incoming = ActiveDownload(file, received)

@@ -1,9 +1,9 @@
-"""RelayChain: from which node each node fetches a file that many need at the same time. Pure.
+"""RelayChain: chooses each node's source for a file that many nodes need at the same time. Pure.
 
-The nodes form a chain that begins at a node that has the file. Each passes every chunk on while it still fetches the
-rest. So each sends the file once, and the last one is ready later than the first only by the time that one chunk takes
-along the chain. With more nodes than chunks that would be longer than sending the file twice: then each node sends it
-to two others, and the chain is a tree.
+The nodes form a chain that begins at a node that has the file. Each forwards every chunk while it is still fetching the
+rest. So each node sends the file once, and the last node lags behind the first only by the time that one chunk takes
+along the chain. With more nodes than chunks, that lag would exceed the time to send a second copy. Each node then sends
+to two others, and the chain becomes a binary tree.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -28,8 +28,9 @@ class RelayChain:
     ) -> str | None:
         """Return the node from which `node` should fetch the file, or None if all are lost.
 
-        `sources` have the whole file, at least one. `lost` did not send to `node` what they should: they lose their
-        places, but get new ones with their next request. `mbit` is the speed at which `node` can send, 0 if it cannot.
+        `sources` has at least one node with the whole file. `lost` has the nodes that failed to send to `node`; they
+        are removed from the chain until their next request. `mbit` is the upload speed of `node`, or 0 if it cannot
+        send.
         """
         for other in lost:
             if (node, other) not in self._reported and (other in self._speeds or other in self._others):
@@ -57,7 +58,7 @@ class RelayChain:
             self._senders.remove(node)
 
     def _upstream_nodes(self, node: str) -> Iterator[str]:
-        """Yield the node before this one, then the one before that, and so on."""
+        """Yield the node's parent, then that parent's parent, and so on."""
         if node in self._speeds:
             position = self._senders.index(node)
         elif self._senders:

@@ -8,7 +8,7 @@ from ringrift_core.config.node_section import NodeSettings, default_node_id
 
 WILDCARD_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here
 LOOPBACK = ("localhost", "127.0.0.1", "[::1]")
-PUBLISHED_MAX = 8  # as many as a member record holds
+PUBLISHED_MAX = 8  # the most addresses that a member record can hold
 
 
 def own_address_aliases(node: NodeSettings) -> frozenset[str]:

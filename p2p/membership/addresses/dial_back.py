@@ -28,7 +28,7 @@ NONCE_BYTES = 16
 # Marks the nonces with which this process searches for its clone.
 OWN_NONCE_PREFIX = secrets.token_hex(NONCE_BYTES // 2)
 NAMED_MAX = 8  # most addresses that a request may name
-UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
+UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of releases that do not support key proofs
 PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
 TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
 
@@ -88,7 +88,7 @@ def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -
 def list_dial_back_addresses(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
     """Return the addresses to try for a request that comes from the host `caller`.
 
-    `known` are those that may be dialled.
+    A requested address is tried only if it is on the caller's host or in `known`.
     """
     named = [address for address in request.addresses if address in known or _is_same_host(address, caller)]
     try:
@@ -100,7 +100,7 @@ def list_dial_back_addresses(request: DialBackRequest, caller: str, known: Colle
 
 
 class DialBackService:
-    """Tries for other nodes at which addresses they can be reached."""
+    """Dials other nodes on request, to tell them at which addresses they can be reached."""
 
     def __init__(
         self, prover: KeyProofRequester, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
@@ -130,7 +130,7 @@ async def find_proven_addresses(
 ) -> tuple[str, ...]:
     """Return the addresses at which the node proves its key now.
 
-    All are tried at once, each nonce with this prefix.
+    All addresses are tried concurrently. Each nonce begins with `nonce_prefix`.
     """
 
     async def is_proven(address: str) -> bool:
@@ -172,7 +172,7 @@ def rank_by_frequency(address_lists: Sequence[Sequence[str]]) -> tuple[str, ...]
 
 
 async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackResponse | None:
-    """Return the response, or None if the node does not respond, is busy, or has a version that cannot try."""
+    """Return the response, or None if the node is unreachable, busy, or too old to support dial-back."""
     try:
         return await request
     except RingriftError:

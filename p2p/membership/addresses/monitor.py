@@ -71,8 +71,10 @@ class OwnAddressMonitor:
 
     def needs_relays(self) -> bool:
         """Return whether some members cannot dial this node."""
-        own = self._source.state.members.get(self._node.node_id)
-        return own is not None and (not own.addresses or bool(self._unreached & self._source.state.members.keys()))
+        own_record = self._source.state.members.get(self._node.node_id)
+        return own_record is not None and (
+            not own_record.addresses or bool(self._unreached & self._source.state.members.keys())
+        )
 
     async def check_own_reachability(self) -> None:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
@@ -90,7 +92,7 @@ class OwnAddressMonitor:
         reached = await merge_dial_back_results(self._request_dial_back(member, request) for member in members)
 
         self._is_confirmed = bool(set(reached or ()) & set(own_record.addresses))
-        if reached is None:  # they are starting, or of a version that cannot try: back off
+        if reached is None:  # no member could run the check, perhaps because they are starting or too old
             self._silence = min(HEALTHY_SKIPS, self._silence + 1)
             self._skips_left = self._silence
             return

@@ -30,7 +30,7 @@ from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
-if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
     from managers.local_node import LocalNode
     from p2p.membership.voters.monitor import VoterMonitor
 
@@ -105,7 +105,7 @@ class JoinAdmission:
     def __init__(
         self, node: "LocalNode", voters: "VoterMonitor", wall: Callable[[], float], monotonic: Callable[[], float]
     ) -> None:
-        """Create the admission of one member. `wall` returns unix seconds."""
+        """Create the service that admits nodes at this member. `wall` returns unix seconds."""
         self._node = node
         self._voters = voters
         self._wall = wall
@@ -177,7 +177,8 @@ class JoinAdmission:
     def _require_schema(self, node: str, schema: int) -> None:
         """Raise JoinRefusedError if a node is too old for the cluster's schema.
 
-        Only the leader's refusal is final. The node thus goes on to the leader, whose `/advice` should name it.
+        Only the leader's refusal is final. So the node keeps trying until it reaches the leader, which can then report
+        it in `/advice`.
         """
         state = self._node.state
         if (refusal := check_schema_support(node, schema, state.schema_version)) is not None:
@@ -197,7 +198,7 @@ class JoinAdmission:
             return Refusal("replayed", 401, "this request was already received and is rejected as a replay")
         if len(self._nonces) >= NONCES_MAX:
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
-        self._nonces[request.nonce] = sent_at + SKEW_S  # by the sender's clock it is valid for this long
+        self._nonces[request.nonce] = sent_at + SKEW_S  # the request's expiry, by the sender's clock
         return None
 
     def _check_name_conflicts(self, record: Join) -> Refusal | None:

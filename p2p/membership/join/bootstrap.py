@@ -120,7 +120,7 @@ class AdoptedIdSaved:
 
 @dataclass(frozen=True, slots=True)
 class ReachabilityChecked:
-    """Whether other nodes reach this one, after `CheckReachability`; True also if none could try."""
+    """The result of `CheckReachability`. `reached` is also true if no peer could run the check."""
 
     reached: bool
 
@@ -158,7 +158,7 @@ class SendNodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class CheckReachability:
-    """Have peers try whether they reach this node, then send `ReachabilityChecked`."""
+    """Ask peers to dial this node back, then send `ReachabilityChecked`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +238,8 @@ class ClusterBootstrap:
     def quorum(self) -> int:
         """How many nodes must adopt an id before it is founded.
 
-        Until this node has found itself in the list it counts twice, which is never too few.
+        Until this node has recognized its own address among the peers, it is counted twice. That is safe, because it
+        can only raise the quorum.
         """
         return bootstrap_quorum(len(set(self.inputs.peers) - self.own), self.inputs.expect)
 
@@ -353,8 +354,12 @@ class ClusterBootstrap:
     def _yield_to_proposer(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
         """Give up this node's proposal for that of the proposer with the smallest name, unless that is this node."""
         proposals = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
-        first = min(proposals, key=lambda proposal: proposal.proposer, default=None)
-        return [] if first is None or first.proposer > self.inputs.node else self._request_id_save(first)
+        winning_proposal = min(proposals, key=lambda proposal: proposal.proposer, default=None)
+        return (
+            []
+            if winning_proposal is None or winning_proposal.proposer > self.inputs.node
+            else self._request_id_save(winning_proposal)
+        )
 
     def _is_adopted_id_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
         """Return whether an id may be given up, because this node proposed it or its proposer now has another."""
@@ -369,10 +374,10 @@ class ClusterBootstrap:
     def _try_join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[BootstrapEffect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
         adopted = self.adopted
-        is_free = adopted is None or (
+        may_adopt_another = adopted is None or (
             adopted.cluster_id not in clusters and self._is_adopted_id_abandoned(adopted, infos)
         )
-        candidate_ids = sorted(clusters) if is_free or adopted is None else [adopted.cluster_id]
+        candidate_ids = sorted(clusters) if may_adopt_another or adopted is None else [adopted.cluster_id]
         if len(candidate_ids) > 1 or candidate_ids[0] not in clusters:
             cluster_names = ", ".join(sorted(clusters))
             reason = "this one has adopted " + candidate_ids[0] if adopted is not None else "they are never merged"
@@ -381,11 +386,11 @@ class ClusterBootstrap:
             )
             return []
 
-        if is_free and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
+        if may_adopt_another and self._has_pending_peers:  # a peer that has not responded yet may be in another cluster
             self.waits_for = f"for its peers to respond{self._describe_errors()}"
             return []
         cluster_id = candidate_ids[0]
-        if is_free:
+        if may_adopt_another:
             member = next(node for node, info in infos.items() if info.cluster_id == cluster_id)
             return self._request_id_save(AdoptedClusterId(cluster_id=cluster_id, proposer=member))
 
@@ -400,12 +405,12 @@ class ClusterBootstrap:
         return self._finish(BootstrapResult(FoundOrJoin.FOLLOWER, cluster_id, tuple(contacts.values())[:CONTACTS_MAX]))
 
     def _try_create_cluster(self, adopted: AdoptedClusterId) -> list[BootstrapEffect]:
-        """Found the cluster when enough nodes have adopted its id. Those that are silent by now still count."""
+        """Found the cluster once enough nodes have adopted its id, including those that have since gone silent."""
         infos = (peer.info for peer in self._peers.values() if peer.info is not None)
-        unreached = {
+        unreached_adopters = {
             address for address, peer in self._peers.items() if address in self._adopters and peer.info is None
         }
-        adopters = {self.inputs.node} | unreached | {info.node for info in infos if info.adopted == adopted}
+        adopters = {self.inputs.node} | unreached_adopters | {info.node for info in infos if info.adopted == adopted}
         if 0 < self.quorum <= len(adopters):
             return self._finish(BootstrapResult(FoundOrJoin.FOUNDER, adopted.cluster_id))
         self.waits_for = (

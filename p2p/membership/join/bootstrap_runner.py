@@ -268,9 +268,9 @@ class JoinService:
 
     def _report_wait_reason(self) -> None:
         text = self.wait_reason
-        if (namesake := self._core.name_conflict_address) is not None:
+        if (other_address := self._core.name_conflict_address) is not None:
             node = self._core.inputs.node
-            text = f"for you to rename this node: another node at {namesake} is also called {node}: use --node-id"
+            text = f"for you to rename this node: another node at {other_address} is also called {node}: use --node-id"
         if text != self._shown:
             self._shown = text
             logger.info("waiting %s", text)

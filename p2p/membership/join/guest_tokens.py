@@ -1,7 +1,7 @@
 """Join tokens: guest machines join with their own token, without the cluster token.
 
 The leader generates a name and a key and adds them to the invitations in the state. The token holds both, and addresses
-of the cluster. Anyone who has it can use the key for calls like any member, so it is good for one node.
+of the cluster. Anyone who has the token can sign calls with that key, so each token is for a single node.
 """
 
 import secrets
@@ -97,7 +97,8 @@ def create_join_token(
         key=node_key.encode_base64url(private_key),
         contacts=contacts,
         pins=collect_contact_keys(state, contacts) if tls else None,
-        # Releases of state schema 1 refuse the field, and the clock of a machine that has just booted may be wrong.
+        # The expiry is omitted for releases of state schema 1, which refuse the field, and for rented machines, whose
+        # clocks may be wrong right after booting.
         expires_at=None if rented or state.schema_version == 1 else int(until),
     )
 

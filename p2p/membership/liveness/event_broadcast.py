@@ -1,7 +1,7 @@
 """EventBroadcaster: passes the events that programs publish on to every node of the cluster.
 
-Each node sends them to the members that it gossips with, and they to theirs. Event ids are delivered once, so no node
-passes an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
+Each node forwards an event to the members that it gossips with. Events are deduplicated by id, so no node forwards one
+twice. Offline nodes miss events, so they are only informational and nothing essential depends on them.
 
 A node speaks only for itself: an event counts if the node in its id has signed it (event_signing.py), names no other
 node as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd
@@ -38,7 +38,7 @@ RETRY_S = 1.0  # the pause before the second and last try
 RESPONSE_BYTES_MAX = 1024
 # How far an event's time may be from this node's: clocks may be 60 s apart, and forwarding takes time.
 EVENT_SKEW_MAX_S = 120.0
-EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
+EVENTS_PER_NODE_MAX = 500  # most events that are kept per remote node, out of 4,000 in total
 NODE_RATE = RateLimit(burst=500.0, per_s=17.0)  # events that are accepted from another node
 TOTAL_RATE = RateLimit(burst=5000.0, per_s=200.0)
 LOOKUP_NODE_RATE = RateLimit(burst=50.0, per_s=1.0)  # queries to nodes that sign no events

@@ -17,7 +17,8 @@ from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here
-OWN_ID = "/"  # occurs in every event id, except those of transitions, which each node derives itself
+# Occurs in every event id except those of state transitions, which are derived locally and never broadcast.
+OWN_ID = "/"
 PARTS = 3  # the number of parts in an id without a signature
 
 

@@ -99,7 +99,8 @@ class GossipService:
         if self.is_cut_off and len(self._source.state.members) > PAIR:
             yield Condition(
                 type=ConditionType.NODE_ISOLATED,
-                severity=Severity.INFO,  # returning many rented machines at once looks the same
+                # Only INFO, because releasing many rented machines at once looks like isolation.
+                severity=Severity.INFO,
                 message=CUT_OFF,
                 remedy="check its network connection",
                 node=self._own.node,
@@ -299,9 +300,10 @@ class GossipService:
 
 
 def dial_probability(missing: int, state: ClusterState) -> float:
-    """Return how likely a node is to dial one of the members that it misses.
+    """Return the probability that a node dials one of the `missing` members, from which it has not heard yet.
 
-    All nodes miss a newcomer at the same time. In a large cluster about one of them dials it, so it is not flooded.
+    A newcomer is missing on all nodes at once. In a large cluster only about one of them dials it, so that it is not
+    flooded.
     """
     return missing / len(state.members) if is_large_cluster(state) else min(1, missing)
 

@@ -6,8 +6,9 @@
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are idle, that is,
 while they have no jobs and gossip shows all nodes who is online.
 
-Older nodes refuse the gauges of jobs. So a node requests them in its query, which older leaders ignore, and sends its
-own once the leader has responded that it reads them. The EXTENDED_FIELDS fields are negotiated in the same way.
+Older nodes refuse messages with job gauges. So a node requests gauges through a query parameter, which older leaders
+ignore, and sends its own only once the leader has confirmed that it reads them. EXTENDED_FIELDS are negotiated in the
+same way.
 """
 
 import asyncio
@@ -173,7 +174,7 @@ class HeartbeatSender:
         try:
             response = await self._send_compatible_report(leadership)
         except (CallError, ValidationError) as error:
-            if isinstance(error, CallRefusedError):  # it is online nevertheless
+            if isinstance(error, CallRefusedError):  # a refusal still shows that the leader is online
                 self._on_response(leadership.node, None, self._clocks.monotonic())
             reason = str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
             self._record_failure(reason)
@@ -191,7 +192,8 @@ class HeartbeatSender:
             except CallRefusedError as error:
                 if error.status != BAD_BODY:
                     raise
-                if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
+                # An implausible value may be a brief driver glitch, so the full report is tried again next time.
+                if error.code != OUT_OF_BOUNDS:
                     self._minimal_leader = session
         return await self._post_report(session, OPTIONAL_FIELDS)
 

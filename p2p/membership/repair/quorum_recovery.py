@@ -38,7 +38,7 @@ from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
 LINEAGE_BYTES_MAX = 1 << 20
-SEQ_LEAP = 1_000_000  # more commands than the others can have agreed on since they were heard
+SEQ_LEAP = 1_000_000  # more commands than the other voters can have committed without this node
 ID_BYTES = 16
 NAMED_MAX = 50  # most members that the summary names
 DIGEST_CHARS = 10
@@ -63,10 +63,10 @@ class RecoveryPlan:
     state: ClusterState
     version: int
     voters: tuple[str, ...]  # the voters according to the node's log
-    uncertain: int  # commands at the end that were not known to be agreed on
-    is_incomplete: bool  # it began with an empty disk and has not had all of a leader's log
+    uncertain: int  # the number of final commands that were not known to be committed
+    is_incomplete: bool  # the voter started with an empty disk, and has not received a leader's whole log
     interrupted: bool  # an earlier recovery has written everything but not finished
-    copied: bool = False  # it did not vote: this is its copy of the state
+    copied: bool = False  # the state comes from a non-voter's copy, not from a voter's log
 
     def summary_lines(self) -> list[str]:
         """Return what the user should know before the recovery."""
@@ -215,7 +215,7 @@ def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[st
 def read_earlier_cluster_ids(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
     """Return the ids of the clusters that a cluster continues, if it was founded in this folder.
 
-    Raises StorageError if damaged.
+    Raises StorageError if the lineage file is damaged.
     """
     if not exists(folder.cluster_lineage):
         return ()

@@ -18,7 +18,8 @@ from ringrift_core.storage import fsync_folder
 NAME_FACT = "node_id"  # the name of the node
 NON_VOTER_FACT = "follows"  # set if the node has followed voters; it then has no log, and must not start one
 GUEST_FACT = "guest"  # set if the node was invited; its key is known, so it does not ask to be admitted
-SCHEMA_FACT = "schema_version"  # the cluster's schema; older snapshots, from locked-out voters, are refused
+# The cluster's state schema; snapshots with an older schema, from voters that missed the upgrade, are refused.
+SCHEMA_FACT = "schema_version"
 REMOVED_FACT = "removed"  # set if a person has removed the node, which then must not rejoin automatically
 
 

@@ -61,13 +61,13 @@ class DemotionDetector:
         if now - self._leaderless_since < LEADERLESS_S or now < self._next_query_at:
             return False
 
-        own = self._voters.own_voter_report()
-        responses = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
+        own_report = self._voters.own_voter_report()
+        responses = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own_report, state))
         responses |= await fetch_voter_reports(self._calls, self._discover_voters(responses))
         self._next_query_at = self._monotonic() + PAUSE_S
 
         reports = [response for response in responses.values() if isinstance(response, VoterReport)]
-        proofs = [report for report in reports if proves_demotion(own, report)]
+        proofs = [report for report in reports if proves_demotion(own_report, report)]
         if reports or find_other_cluster_nodes(responses):
             self.message = describe_demotion(responses, proofs)
         if proofs:

@@ -37,13 +37,15 @@ RESYNC_INTERVAL_S = 60.0  # the least time between two resyncs; the voter that s
 class StateDigests(StateRecord):
     """Digests of a node's state by version."""
 
-    form: Literal[1] = 1  # to be raised when a release writes equal states as other bytes; then they are not compared
+    # Raise this if a release serializes the same state differently, so that its digests are not compared with older
+    # ones.
+    form: Literal[1] = 1
     node: Name
     digests: Annotated[dict[Count, Digest], Field(max_length=DIGESTS_MAX)]
 
 
 class DivergenceChecker:
-    """The check of one node; call `compare_with_voters` every few seconds."""
+    """Compares one node's state with that of the voters; call `compare_with_voters` every few seconds."""
 
     def __init__(
         self,

@@ -21,7 +21,7 @@ from p2p.membership.voters.records import VOTERS_MAX, VotersResponse
 from p2p.membership.voters.status_reports import VoterReport, merge_voter_reports
 from p2p.transport.client.signed_calls import CallError
 
-if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
+if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
     from managers.local_node import LocalNode
 
 REQUEST_S = 3.0  # time limit for one node's response
@@ -134,10 +134,14 @@ class VoterMonitor:
 
     async def collect_status(self) -> VotersResponse:
         """Return the status of all voters, from this node and from those that respond now."""
-        own = self.own_voter_report()
+        own_report = self.own_voter_report()
         now = self._monotonic()
-        others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
-        return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
+        peer_reports = await fetch_voter_reports(
+            self._calls, sorted({*own_report.voters, *own_report.wanted} - {self._node.name})
+        )
+        return merge_voter_reports(
+            own_report, peer_reports, {node: now - since for node, since in self._missing.items()}
+        )
 
     def _explain_voter_selection(self) -> str:
         """Describe what the choice of voters is waiting for, and which members cannot be dialled and so cannot vote."""

@@ -51,7 +51,7 @@ def merge_voter_reports(
     for node in sorted({*own.voters, *own.wanted})[:VOTERS_MAX]:
         report = own if node == own.node else reports.get(node)
         response = others.get(node)
-        trouble = "" if report is None else report.trouble
+        write_problem = "" if report is None else report.trouble
         missing = max(missing_s.get(node, 0.0), silent_s.get(node, 0.0))
         row = VoterRow(
             node=node,
@@ -61,7 +61,7 @@ def merge_voter_reports(
             epoch=None if report is None else report.epoch,
             seq=None if report is None else report.seq,
             version=None if report is None else report.version,
-            trouble=str(response) if isinstance(response, CallError) else trouble,
+            trouble=str(response) if isinstance(response, CallError) else write_problem,
         )
         rows.append(row)
 
