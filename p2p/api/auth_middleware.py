@@ -49,7 +49,7 @@ PAGE = web.RequestKey("page", PageOriginKind)  # the page that sent the request
 GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # refusal code: this request needs a token
-UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
+UNFENCED_PATH = "/cluster/standing"  # open to outdated nodes, so that an old voter learns that it was replaced
 HEALTH_PATHS = frozenset({"/health", "/livez", "/readyz"})
 BODY_S = 10.0  # time limit for receiving a whole request body
 CHALLENGE = {"WWW-Authenticate": 'Bearer realm="ringrift"'}
@@ -109,7 +109,8 @@ def auth_middleware(gate: AuthDependencies) -> Middleware:
                 return await _handle_unless_too_old(gate.fence, request, handler)
             return await handler(request)
         except RequestRefusedError as error:
-            # A closed connection cannot be recognized as local, so a client that timed out seems to lack a token
+            # A closed connection cannot be recognized as local, so a local client that has timed out seems to lack a
+            # token. That refusal is not logged.
             is_abandoned = request.transport is None or request.transport.is_closing()
             if not (is_abandoned and error.refusal.code == NO_CREDENTIAL):
                 gate.refusals.record(error.refusal, request.method, request.raw_path, peer.address)
@@ -149,12 +150,12 @@ async def _classify_connection(
     if peer.kind is ConnectionLocality.OUTSIDE:
         return peer
 
-    # neither a signed request nor a health check gets any right from its connection
-    is_by_connection = ENVELOPE_HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
+    # Signed requests and health checks gain no rights from a local connection, so they skip the proxy detection.
+    relies_on_connection = ENVELOPE_HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
         or (auth.public_url is not None and peer.kind is ConnectionLocality.LOOPBACK)
-        or (is_by_connection and await proxies.is_proxied(request.transport, changes=_is_write_request(request)))
+        or (relies_on_connection and await proxies.is_proxied(request.transport, changes=_is_write_request(request)))
     )
     return peer.as_proxied() if is_proxied else peer
 
@@ -265,8 +266,8 @@ async def _authenticate(
         token = parse_bearer_token(bearers[0])
         return await _authenticate_bearer(auth, request[PEER], route, token)
 
-    name = session_cookie_name(request)
-    cookie = request.cookies.get(name)
+    cookie_key = session_cookie_name(request)
+    cookie = request.cookies.get(cookie_key)
     if cookie is None or route.principals == EVERYBODY:
         return None
     if page is PageOriginKind.FOREIGN:
@@ -274,7 +275,7 @@ async def _authenticate(
     grant = auth.sessions.authenticate(cookie, auth.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
-        raise RequestRefusedError(refusal, CHALLENGE, end_cookie=name)
+        raise RequestRefusedError(refusal, CHALLENGE, end_cookie=cookie_key)
     return replace(grant, is_valid=lambda: auth.sessions.authenticate(cookie, auth.monotonic()) is not None)
 
 
@@ -322,7 +323,7 @@ async def authenticate_token(auth: AuthDependencies, token: str | None) -> Acces
         raise _wrong_token_error()
     principal = auth.credentials.authenticate(token)
     if principal is not None:
-        # The grant is valid until the token file changes
+        # The grant stays valid for as long as this node accepts the token, which may be replaced in its file.
         return AccessGrant(principal, lambda: auth.credentials.authenticate(token) is principal)
 
     grant = await auth.cluster.authenticate(token)
@@ -345,6 +346,7 @@ def identify_caller(auth: AuthDependencies, request: web.Request) -> Principal:
     if session is not None:
         return session.principal
 
+    # A node without an admin token treats local users as admins, but the leader still demands the cluster's token.
     principal = _implicit_principal(auth, request[PEER], request[PAGE], is_read=False)
     needs_token = auth.credentials.admin is None and auth.cluster.has_admin_token
     return Principal.OBSERVER if principal is Principal.ADMIN and needs_token else principal

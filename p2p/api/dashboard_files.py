@@ -18,7 +18,7 @@ from p2p.transport.server.json_io import Handlers
 
 FOLDER = Path(__file__).parents[1] / "dashboard"
 PAGE = "page.html"
-ASSET_PREFIX = b'"dashboard/'  # how the page names the other files
+ASSET_PREFIX = b'"dashboard/'  # the start of the page's links to its assets
 TYPES = {
     ".html": "text/html",
     ".css": "text/css",

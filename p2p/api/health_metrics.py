@@ -16,7 +16,7 @@ DUTY_GAUGES = (  # name, field, help
 
 
 def build_condition_gauge(conditions: Iterable[Condition]) -> GaugeMetricFamily:
-    """Count conditions by type and severity. Both are enums, so no member can add a label value."""
+    """Count conditions by type and severity. Both are enums, so other members cannot create new label values."""
     metric = GaugeMetricFamily(
         "ringrift_conditions",
         "Active conditions; `/health` has their messages and remedies.",

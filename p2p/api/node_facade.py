@@ -21,7 +21,7 @@ from ringrift_core.config.setting_scopes import MACHINE_OVERRIDES
 from ringrift_core.config.settings_catalog import format_yaml_value
 from ringrift_core.config.settings_patch import cluster_values, explicitly_set_values
 
-SETTLE_S = 0.05  # the pause between starting a service and reporting its state
+SETTLE_S = 0.05  # a started service gets this long to settle before its state is reported
 SERVICE_S = 30.0  # how long a service and its dependents may take to stop
 
 
@@ -30,7 +30,7 @@ def describe_setting_sources(
 ) -> Mapping[str, str]:
     """Return the source of each setting, by key.
 
-    A value that this node was started with keeps its flag, variable or file.
+    If this node was started with the value in force, the source remains the flag, variable or file that set it.
     """
     if cluster is None:
         return local_sources
@@ -88,7 +88,7 @@ class NodeFacade:
 
     @property
     def champion_install_reports(self) -> ChampionInstallReports:
-        """What all nodes report of the champions' nets."""
+        """The nodes' reports on downloading and installing the champions."""
         return self._pipeline.net_reports
 
     @property

@@ -1,7 +1,7 @@
 """Middleware that gives clients of release 0.1 only the response fields that they know.
 
-They reject any other field, whereas later releases ignore it. They send no version, so their HTTP libraries identify
-them. This grants nothing: a client that imitates them only gets less.
+Those clients reject unknown fields, whereas later releases ignore them. They send no version, so they are recognized by
+their HTTP libraries. A client that imitates them gains nothing: it only gets fewer fields.
 """
 
 import asyncio
@@ -15,7 +15,8 @@ from p2p.transport.request_source import ConnectionLocality
 from p2p.transport.server.error_responses import Handler
 from p2p.transport.server.json_io import raw_json_response
 
-# This table never changes. `field:Record` holds a record or a list of them, `field:*Record` an object whose values do.
+# The fields of each record type in release 0.1. This table never changes. `field:Record` means that the field holds a
+# Record or a list of them; `field:*Record` means that it holds an object whose values are Records.
 RELEASE_0_1_FIELDS = {
     "CandidateStatus": "sha256 version status at elo reason",
     "ChampionRow": "sha256 version elo since",
@@ -128,6 +129,6 @@ def _is_release_0_1_client(request: web.Request) -> bool:
     agent = request.headers.get("User-Agent", "")
     if request[PEER].kind is ConnectionLocality.SOCKET:
         return "aiohttp/" in agent and request.headers.get("Host") == "node"
-    # A proxy may add `Connection: close` to a later client's request, but only urllib starts with this header.
+    # A proxy may add `Connection: close` to a later client's request, but only urllib sends `Accept-Encoding` first.
     is_urllib = request.headers.get("Connection") == "close" and next(iter(request.headers)) == "Accept-Encoding"
     return agent == "ringrift-client" and is_urllib

@@ -115,7 +115,7 @@ def _is_body_required(body: type[BaseModel]) -> bool:
 
 
 def _describe_responses(route: Route) -> dict[str, object]:
-    """Return the responses by status. Two with the same status become alternatives."""
+    """Return the responses by status. Responses with the same status are combined with `anyOf`."""
     contents_by_status: dict[int, list[dict[str, Any]]] = {route.status: [_describe_media_type(route.response)]}
     for status, model in route.others:
         contents_by_status.setdefault(status, []).append(_describe_media_type(model))

@@ -95,6 +95,7 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
             "(or node.admin_token_file)"
         )
 
+    # TLS is on if the node has a configured certificate, or if it has joined with pinned keys.
     tls: ssl.SSLContext | None = None
     client_tls: ssl.SSLContext | None = None
     tls_files = None
@@ -124,7 +125,7 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
 def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
     """Return the names accepted in `Host`, besides loopback and IP addresses.
 
-    The list of peers may contain this node under its fully qualified name.
+    The names include this node's fully qualified name, if that appears in its list of peers.
     """
     names = {node.node_id, default_node_id(), node.host.strip("[]"), *node.allowed_hosts}
     prefixes = (f"{node.node_id.lower()}.", f"{default_node_id().lower()}.")

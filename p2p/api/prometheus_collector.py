@@ -64,14 +64,14 @@ class NodeMetricsCollector:
         yield build_condition_gauge(self._status.conditions)
 
     def _collect_lifetime_counters(self) -> Iterator[Metric]:
-        synced = empty_counter("games_synced", "Total games played by each node.", ("host",))
-        hosts: dict[str, int] = {self._status.node_id: 0}
+        games_counter = empty_counter("games_synced", "Total games played by each node.", ("host",))
+        games_by_host: dict[str, int] = {self._status.node_id: 0}
         for learner in self._state.learners.values():
             for node, count in learner.data.items():
-                hosts[node] = hosts.get(node, 0) + count.games
-        for host, games in hosts.items():
-            synced.add_metric([host], games)
-        yield synced
+                games_by_host[node] = games_by_host.get(node, 0) + count.games
+        for host, games in games_by_host.items():
+            games_counter.add_metric([host], games)
+        yield games_counter
 
         runs = empty_counter("training_runs", "Finished training runs, by outcome.", ("config", "status"))
         for game, outcome in product(GAMES, RUN_OUTCOMES):
@@ -132,10 +132,10 @@ class NodeMetricsCollector:
 
         meaning = "Unix time at which the champion was promoted."
         labels = ("model_id", "version", "how")
-        since = GaugeMetricFamily("ringrift_production_model_since_seconds", meaning, labels=labels)
+        promotion_times = GaugeMetricFamily("ringrift_production_model_since_seconds", meaning, labels=labels)
         for game, champion in champions:
-            since.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
-        yield since
+            promotion_times.add_metric([game, f"v{champion.version}", champion.kind], champion.since)
+        yield promotion_times
         paused = ((game.game, int(game.paused)) for game in self._status.games)
         yield labeled_gauge("game_paused", "1 if the game is paused.", "config", paused)
 
@@ -192,12 +192,12 @@ class NodeMetricsCollector:
         yield services
 
         meaning = "Whether the champion file installed on this node differs from the cluster's champion."
-        wrong = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
+        mismatch_gauge = GaugeMetricFamily("ringrift_canonical_wrong", meaning, labels=("host", "config"))
         file_problems = own_conditions(status, ConditionType.CHAMPION_NOT_INSTALLED)
-        wrong_games = {problem.game for problem in file_problems if problem.reason.lower() in CANONICAL}
-        for game in sorted({row.game for row in status.games} | wrong_games):
-            wrong.add_metric([host, game], game in wrong_games)
-        yield wrong
+        mismatched_games = {problem.game for problem in file_problems if problem.reason.lower() in CANONICAL}
+        for game in sorted({row.game for row in status.games} | mismatched_games):
+            mismatch_gauge.add_metric([host, game], game in mismatched_games)
+        yield mismatch_gauge
 
         free_bytes = [(host, status.self.disk_free_bytes)]
         yield labeled_gauge("disk_free_bytes", "Free space on the node's disk.", "host", free_bytes)

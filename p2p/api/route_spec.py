@@ -59,7 +59,7 @@ def get(
 def deny_guests(route: Route) -> Route:
     """Return a copy of the route that is closed to guests.
 
-    Their owners are untrusted and may be the ones who are paid.
+    The owners of guest machines are not trusted, and the cluster may be paying them.
     """
     return replace(route, guests=False, summary=f"{route.summary}; not for guests")
 

@@ -217,8 +217,8 @@ async def _open_main_port(
     raise_open_file_limit()
     await stack.enter_async_context(_serve_tcp(deps, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
-    public = "" if node.public_url is None else f"; its public address is {node.public_url}"
-    show(f"{_format_url(deps, node.host, port)} has the dashboard (/dashboard) and the API{public}")
+    public_note = "" if node.public_url is None else f"; its public address is {node.public_url}"
+    show(f"{_format_url(deps, node.host, port)} has the dashboard (/dashboard) and the API{public_note}")
     return port
 
 

@@ -43,6 +43,7 @@ class ClusterLookup:
         if self._status is not None:
             return tuple(row["game"] for row in self._status["games"])
         settings = resolve_settings(self._settings, self._state)
+        # If neither the cluster nor the command sets the games, use those that the state has a learner for.
         if self._state.settings is None and settings.games == Settings().games:
             return tuple(self._state.learners) or settings.games
         return settings.games
@@ -83,13 +84,14 @@ class ClusterLookup:
 
         Raises InvalidArgumentError if several games fit and none is the default.
         """
-        default = ConfigKey.parse(resolve_game(game, board_type, num_players))
+        default_key = ConfigKey.parse(resolve_game(game, board_type, num_players))
         if game is not None or (board_type is not None and num_players is not None):
-            return default
+            return default_key
+
         keys = [key for key in map(ConfigKey.parse, self.games) if num_players in {None, key.players}]
-        keys = [key for key in keys if board_type is None or key.board_type == default.board_type]
-        if not keys or default in keys:
-            return default
+        keys = [key for key in keys if board_type is None or key.board_type == default_key.board_type]
+        if not keys or default_key in keys:
+            return default_key
         if len(keys) > 1:
             raise InvalidArgumentError(f"the cluster trains {', '.join(map(str, keys))}; choose one with --game")
         return keys[0]

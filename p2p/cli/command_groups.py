@@ -40,9 +40,11 @@ class OptionalArgumentGroup(TyperGroup):
         word_index = 0
         while word_index < len(args) and args[word_index].startswith("--"):
             word_index += 2 if args[word_index] in value_options else 1
-        if word_index < len(args) and args[word_index] in self.commands:  # options before a command belong to it
+        # Give the group an empty argument, and move any options that precede the command behind it.
+        if word_index < len(args) and args[word_index] in self.commands:
             return super().parse_args(ctx, ["", args[word_index], *args[:word_index], *args[word_index + 1 :]])
-        if ctx.resilient_parsing and not args:  # or the shell would complete the argument, not the commands
+        # During shell completion, hide the argument so that the commands are offered.
+        if ctx.resilient_parsing and not args:
             self.params = [param for param in self.params if param.param_type_name != "argument"]
         ctx.allow_interspersed_args = True
         return super().parse_args(ctx, args)
@@ -59,11 +61,11 @@ class SectionedHelpGroup(TyperGroup):
                 command.rich_help_panel = title
                 self.commands[name] = command
 
-        # typer shows `--json <bool>`, although it refuses `--json true`
-        pending: list[Any] = [self]
-        while pending:
-            command = pending.pop()
-            pending += getattr(command, "commands", {}).values()
+        # Hide the value placeholder of flags: typer would show `--json <bool>`, although it refuses `--json true`.
+        pending_commands: list[Any] = [self]
+        while pending_commands:
+            command = pending_commands.pop()
+            pending_commands += getattr(command, "commands", {}).values()
             for parameter in command.get_params(ctx):
                 if getattr(parameter, "is_flag", False):
                     parameter.metavar = ""

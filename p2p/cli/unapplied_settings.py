@@ -14,7 +14,7 @@ from ringrift_core.config.setting_scopes import cluster_keys, flatten_sections
 from ringrift_core.errors import RingriftError
 
 MASKED = str(SecretStr("any secret"))
-LOCATING_KEYS = ("profile", "node.data_dir")  # these are not compared: they only select other values, and the node
+LOCATING_KEYS = ("profile", "node.data_dir")  # not compared, because they only select the defaults and the node
 
 
 def fetch_node_settings(target: NodeTarget) -> dict[str, object]:

@@ -1,11 +1,11 @@
-"""The Python names that the RingRift documents use: they call a node over HTTP.
+"""The Python client, under the names of the original RingRift service. It calls a node over HTTP.
 
     from p2p.client import PromotionController, get_router
 
-In a process that runs a node, they call that one, through its Unix socket. Elsewhere they call the node at
-RINGRIFT_P2P_URL (default http://localhost:8770) with the token in RINGRIFT_ADMIN_TOKEN, and raise NodeUnreachable if
-none responds. Documented names that this version does not have raise NotYetAvailable when they are used. Only accessors
-belong here: managers and nodes get their collaborators as arguments. Each name is imported on first access.
+In a process that runs a node, the client calls that node through its Unix socket. Elsewhere it calls the node at
+RINGRIFT_P2P_URL (default http://localhost:8770) with the token in RINGRIFT_ADMIN_TOKEN, and raises NodeUnreachable if
+none responds. Names of the original service that this version lacks raise NotYetAvailable when they are used. Each name
+is imported on first access. Only accessors belong here: managers and nodes get their collaborators as arguments.
 Open first: documented.py.
 """
 

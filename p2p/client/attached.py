@@ -1,6 +1,6 @@
 """Keeps track of the node that runs in this process, so that the accessors of `p2p.client` can find it.
 
-It is global, as the documented accessors take no arguments. p2p/node/http_server.py calls `attach` and `detach`.
+This state is global because the accessors take no arguments. p2p/node/http_server.py calls `attach` and `detach`.
 """
 
 import threading

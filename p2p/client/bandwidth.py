@@ -1,4 +1,4 @@
-"""BandwidthCoordinatedRsync, as the RingRift documents name it: runs rsync so that transfers share the network.
+"""BandwidthCoordinatedRsync: runs rsync so that concurrent transfers share the bandwidth.
 
     result = await BandwidthCoordinatedRsync().sync("/data/games/", "ubuntu@gpu-node-1:/data/games/", "gpu-node-1")
 
@@ -28,7 +28,7 @@ TAIL_CHARS = 500  # this much of the end of rsync's error output is reported
 
 
 class TransferPriority(IntEnum):
-    """Who goes first, and how large a share of the bandwidth a transfer gets."""
+    """Determines a transfer's place in the queue and its share of the bandwidth."""
 
     LOW = 1
     NORMAL = 2
@@ -57,7 +57,7 @@ class SyncResult:
 
 
 class BandwidthManager:
-    """Allocates slots to transfers: few at once, and fewer to one host; those with a higher priority first."""
+    """Allocates slots to transfers in order of priority, with a limit in total and a limit per host."""
 
     def __init__(self, total_mbit: float = 0.0, monotonic: Callable[[], float] = time.monotonic) -> None:
         """Create a manager that divides `total_mbit` among its transfers. 0 means no limit."""
@@ -136,11 +136,14 @@ class BandwidthManager:
     def _can_take_slot(self, number: int) -> bool:
         """Whether there is a slot for a transfer, and none before it in the queue could take it."""
         self._drop_expired_allocations(self._monotonic())
-        if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):  # the total can be lowered
+        # The free bandwidth can run out, because `total_mbit` may be lowered while transfers are running.
+        if len(self._held) >= TRANSFERS_MAX or (self.total_mbit and self._free_mbit <= 0):
             return False
-        hosts = Counter(slot.host for slot in self._held.values())
-        queue = [(-rank, other) for other, (host, rank) in self._waiting.items() if hosts[host] < PER_HOST_MAX]
-        return bool(queue) and min(queue)[1] == number
+        transfers_by_host = Counter(slot.host for slot in self._held.values())
+        eligible_transfers = [
+            (-rank, other) for other, (host, rank) in self._waiting.items() if transfers_by_host[host] < PER_HOST_MAX
+        ]
+        return bool(eligible_transfers) and min(eligible_transfers)[1] == number
 
 
 class BandwidthCoordinatedRsync:
@@ -171,11 +174,13 @@ class BandwidthCoordinatedRsync:
         while outcome is None:  # a limited transfer whose allocation has expired queues again
             async with self._manager.allocate(host, priority) as allocation:
                 started_at = started_at or time.monotonic()
-                # rsync cannot change its limit, so one that began alone resumes at its share when others arrive.
+                # A running rsync cannot change its limit. A transfer that began with the whole bandwidth is therefore
+                # restarted at its guaranteed share when others arrive.
                 outcome = await self._run_rsync(source, dest, allocation, self._manager.limit_mbit(allocation))
                 if outcome is None and self._manager.limit_mbit(allocation):
                     outcome = await self._run_rsync(source, dest, allocation, allocation.mbit)
                 duration_s = time.monotonic() - started_at
+
         exit_code, error = outcome
         if exit_code:
             return SyncResult(success=False, duration_seconds=duration_s, error=error or f"exit code {exit_code}")
@@ -184,23 +189,23 @@ class BandwidthCoordinatedRsync:
     async def _run_rsync(self, source: str, dest: str, allocation: TransferSlot, mbit: float) -> tuple[int, str] | None:
         """Run rsync and return its exit code and errors.
 
-        Returns None if it was stopped because `mbit` became too much.
+        Returns None if rsync was stopped because the transfer's limit fell below `mbit`.
         """
         limit = [f"--bwlimit={max(1, int(mbit * KIB_PER_MBIT))}"] if mbit else []
         process = await start_child_async(
             [self._rsync, "--archive", "--partial", *limit, "--", source, dest],
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
-        output = asyncio.ensure_future(process.communicate())
+        output_task = asyncio.ensure_future(process.communicate())
         try:
-            while not (await asyncio.wait({output}, timeout=POLL_S))[0]:
+            while not (await asyncio.wait({output_task}, timeout=POLL_S))[0]:
                 if self._manager.limit_mbit(allocation) < mbit:
                     return None
         finally:
             if process.returncode is None:
                 process.terminate()
-            await asyncio.wait({output})
-        _stdout, stderr = output.result()
+            await asyncio.wait({output_task})
+        _stdout, stderr = output_task.result()
         return await process.wait(), stderr.decode("utf-8", "replace").strip()[-TAIL_CHARS:]
 
 

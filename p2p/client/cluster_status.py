@@ -13,7 +13,7 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, Ringri
 from ringrift_core.game.config_key import ConfigKey
 
 STATUS = "/status"
-DISTRIBUTION_S = 300.0  # the default of RINGRIFT_DISTRIBUTION_TIMEOUT in the RingRift documents
+DISTRIBUTION_S = 300.0  # the default of RINGRIFT_DISTRIBUTION_TIMEOUT in the original service
 CHECK_S = 1.0  # pause between two checks of the distribution
 CHAMPION_AFFIXES = (("canonical_", ".pth"), ("ringrift_best_", ".pth"))  # prefix and suffix of a champion's file name
 

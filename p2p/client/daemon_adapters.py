@@ -1,4 +1,4 @@
-"""get_daemon_adapter, as the RingRift documents name it: keeps a daemon of the node running."""
+"""Daemon adapters: each keeps one daemon of a node running. `get_daemon_adapter` returns them by name."""
 
 import asyncio
 import logging
@@ -24,7 +24,7 @@ ROLES: Mapping[str, str] = {  # the role that each daemon needs; the node acquir
 
 @dataclass(frozen=True, slots=True)
 class DaemonAdapter:
-    """A daemon of the node; with a `role`, it works only on the node that holds it."""
+    """Keeps a daemon running. A daemon with a `role` works only on the node that holds that role."""
 
     daemon: str
     role: str

@@ -1,4 +1,4 @@
-"""DaemonManager and LoopManager, as the RingRift documents name them: access to the services of a node."""
+"""DaemonManager and LoopManager: clients for the services and the periodic loops of a node."""
 
 import asyncio
 from collections.abc import Mapping
@@ -110,12 +110,12 @@ class LoopManager:
 
 
 def get_daemon_manager() -> DaemonManager:
-    """Return access to the daemons of the node."""
+    """Return a client for the daemons of the node."""
     return DaemonManager()
 
 
 def get_loop_manager() -> LoopManager:
-    """Return access to the periodic loops of the node."""
+    """Return a client for the periodic loops of the node."""
     return LoopManager()
 
 

@@ -1,4 +1,4 @@
-"""Lists the imports, scripts, modules and classes that the RingRift documents name, and their replacements here.
+"""Lists the documented imports, scripts, modules and classes of the original service, and their replacements here.
 
 The names of `p2p.client`, those that raise NotYetAvailable, the output of `ringrift old-names` and a section of
 docs/guide/migration.md are generated from these tables. They are plain data, quick to import.
@@ -376,7 +376,7 @@ SCRIPTS = (
     NameMapping("deploy/deploy_cluster_resilience.py", SAME),
 )
 
-DEPRECATED = (  # names that the RingRift documents themselves call deprecated
+DEPRECATED = (  # names that were already deprecated in the original service
     NameMapping("scripts/continuous_improvement_daemon.py", LOOP),
     NameMapping("scripts/improvement_cycle_manager.py", LOOP),
     NameMapping("ringrift-improvement.service", "the service `unified-ai-loop`"),
@@ -402,7 +402,7 @@ DEPRECATED = (  # names that the RingRift documents themselves call deprecated
     NameMapping("replication_monitor", "the daemon SHARD_SYNC"),
 )
 
-CLASSES = (  # classes, loops, services and files that the documents describe but do not import
+CLASSES = (  # classes, loops, services and files that are documented without an import path
     missing_row("PipelineOrchestrator", f"{LOOP} runs the pipeline; the `trigger_*` functions run its stages by hand"),
     missing_row("SyncRouter", "`SyncPlanner().generate_sync_plan()` shows which nodes each file will come from"),
     NameMapping("JobReaperLoop", "the daemon JOB_REAPER"),

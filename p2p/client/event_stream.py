@@ -31,7 +31,7 @@ WAIT_MAX_S = 30.0
 DATA_CHARS_MAX = 1 << 20  # longer messages cannot be events of a node
 PAGE = 1000  # events in one request
 PAGES_MAX = 50
-FUTURE_SEQ = 10**17  # a seq beyond all others: the response has no events, only the cursor of the latest
+FUTURE_SEQ = 10**17  # beyond any real seq, so a request for it returns only the cursor of the latest event
 NAME = "client"  # the source of events that a client publishes
 
 logger = logging.getLogger(__name__)
@@ -71,24 +71,25 @@ def parse_sse_messages(lines: Iterable[bytes]) -> Iterator[SseMessage]:
 
     Raises RingriftError for a message that is too long to be an event.
     """
-    data: list[str] = []
+    data_lines: list[str] = []
     size = 0
     cursor = None
     kind = "message"
     for line in lines:
         text = line.decode("utf-8", "replace").rstrip("\r\n")
         if not text:
-            if data or cursor is not None:
-                yield SseMessage("\n".join(data), cursor, kind)
-            data = []
+            if data_lines or cursor is not None:
+                yield SseMessage("\n".join(data_lines), cursor, kind)
+            data_lines = []
             size = 0
             cursor = None
             kind = "message"
             continue
+
         field, _, value = text.partition(":")
         value = value.removeprefix(" ")
         if field == "data":
-            data.append(value)
+            data_lines.append(value)
             size += len(value)
             if size > DATA_CHARS_MAX:
                 raise RingriftError(f"an event exceeds {DATA_CHARS_MAX} characters")
@@ -107,9 +108,9 @@ def parse_event(row: WireEvent) -> Event | None:
         return None
 
     # The id of an event from a state transition is SEQ.INDEX.
-    stem, _, index = row.event_id.partition(".")
-    if row.seq is None or stem != str(row.seq) or not index.isdecimal():
-        return event.model_copy(update={"event_id": row.event_id})  # an event of that node alone
+    seq_text, _, index = row.event_id.partition(".")
+    if row.seq is None or seq_text != str(row.seq) or not index.isdecimal():
+        return event.model_copy(update={"event_id": row.event_id})  # a local event, not from a state transition
     return event.model_copy(update={"event_id": row.event_id, "seq": row.seq, "index": int(index[:9])})
 
 

@@ -35,8 +35,8 @@ from p2p.client.node_http import LenientResponseBase, node_http
 from p2p.transport.client.node_client import NodeClient
 from ringrift_core.errors import PreconditionError
 
-ROUTERS_MAX = 8  # one for each node that a process calls
-SENDING_MAX = 1000  # events that are waiting to be sent
+ROUTERS_MAX = 8  # most cached routers; a process has one for each node that it calls
+SENDING_MAX = 1000  # most events that may be waiting to be sent
 EMPTY_STATS = CoordinatorStats(0, 0, 0, 0, 0, 0, 0, (), {})
 
 logger = logging.getLogger(__name__)

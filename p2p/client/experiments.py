@@ -20,7 +20,7 @@ Send = Callable[[str, str, Mapping[str, object] | None], bytes]  # method, path 
 
 @dataclass(frozen=True, slots=True)
 class ExperimentClient:
-    """Each method raises RingriftError with the node's message if the node refuses the request."""
+    """A client for experiments. If the node refuses a request, RingriftError is raised with its message."""
 
     send: Send
 
@@ -43,8 +43,8 @@ class ExperimentClient:
             try:
                 report = self.get(experiment)
             except RingriftError as error:
-                patience_s = OUTAGE_S if isinstance(error, NodeUnreachable) else LAG_S
-                if time.monotonic() - responded_at > patience_s:
+                retry_limit_s = OUTAGE_S if isinstance(error, NodeUnreachable) else LAG_S
+                if time.monotonic() - responded_at > retry_limit_s:
                     raise
             else:
                 if report.status is not ExperimentStatus.RUNNING:
@@ -61,7 +61,7 @@ class ExperimentClient:
     def adopt(self, experiment: int, variant: int | None = None, *, force: bool = False) -> ConfigChangeResult:
         """Apply the settings of the winner, or of another variant.
 
-        One that was not shown to be better needs `force`.
+        A variant that was not shown to be better needs `force`.
         """
         content = self.send("POST", f"/admin/experiments/{experiment}/adopt", {"variant": variant, "force": force})
         return parse_response(ConfigChangeResult, content)

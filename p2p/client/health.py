@@ -1,4 +1,4 @@
-"""HealthCheckOrchestrator, as the RingRift documents name it: checks the health of a node."""
+"""HealthCheckOrchestrator: a client that checks the health of any node in the cluster."""
 
 import asyncio
 from collections.abc import Mapping

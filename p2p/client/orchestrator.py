@@ -1,4 +1,4 @@
-"""P2POrchestrator and its managers, as the RingRift documents name them: they start and inspect a cluster's jobs.
+"""P2POrchestrator and its managers: clients that start and inspect the jobs of a cluster.
 
     orchestrator = P2POrchestrator()
     config = orchestrator.selfplay_scheduler.pick_weighted_config("gpu-1")

@@ -1,4 +1,4 @@
-"""Pipeline steps that users start by hand, as the RingRift documents name them; the loop runs them automatically.
+"""Functions that start a pipeline step on request. The loop also runs these steps automatically.
 
 Each call waits until its step is done. An exception means that the step could not start; a result without `success`
 means that it failed. `iteration` is accepted and ignored, because the loop does not run in iterations.
@@ -118,15 +118,15 @@ async def trigger_evaluation(
         stderr=asyncio.subprocess.PIPE,
     )  # fmt: skip
     try:
-        out, errors = await process.communicate()
+        stdout, stderr = await process.communicate()
     finally:
         if process.returncode is None:
             process.terminate()
 
     try:
-        result = PromotionResult.model_validate_json(out)
+        result = PromotionResult.model_validate_json(stdout)
     except ValidationError:
-        lines = errors.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
+        lines = stderr.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
         raise RingriftError(lines[-1]) from None
     return ActionResult(result.passed, monotonic() - started, result.failure_reason, result)
 

@@ -1,4 +1,4 @@
-"""PromotionController, as the RingRift documents name it: for the node in this process, or one over HTTP."""
+"""PromotionController: a client that promotes nets, at the node in this process or at one over HTTP."""
 
 import asyncio
 from typing import Self

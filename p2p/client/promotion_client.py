@@ -75,19 +75,20 @@ class PromotionClient:
     """Sends promotion requests to one running node."""
 
     def __init__(self, call_node: NodeCaller, *, is_local: bool = False) -> None:
-        """With `is_local`, waiting ends as soon as the node has stopped. Other nodes get time to restart."""
+        """Create a client. With `is_local`, waiting ends when the node stops; otherwise it gets time to restart."""
         self.is_local = is_local
         self._call_node = call_node
 
     async def promote(self, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
         """Have a net promoted, wait until that is decided, and return the result.
 
-        Waits also while a new leader is elected or the node is silent for a while. A leader that does not know the
-        request gets it again, which does no harm: a gauntlet that was begun is continued.
+        Polling continues through a leader election or a short outage. If the leader does not know the request, it is
+        submitted again. That is safe, because a gauntlet that has begun is resumed.
         """
         ticket = await self._submit_promotion(request)
         failures = 0
         show_message(f"the running loop is handling this (request {ticket.number})")
+
         while ticket.progress is not TicketStatus.DONE:
             await asyncio.sleep(POLL_S)
             try:
@@ -99,6 +100,7 @@ class PromotionClient:
                 failures += 1
                 if failures >= FAILED_POLLS_MAX or getattr(error, "status", UNAVAILABLE) != UNAVAILABLE:
                     raise
+
         if ticket.result is None:
             raise RingriftError(ticket.error or "the node reported neither a result nor an error")
         return ticket.result
@@ -117,7 +119,8 @@ class PromotionClient:
             if error.status != NOT_FOUND:
                 raise
             return None
-        # A small number is a position at one leader, so after an election it may belong to another request.
+        # Ticket numbers below NUMBER_MIN are valid only at the leader that issued them, so after an election the same
+        # number may belong to another request.
         is_same_request = ticket.number >= NUMBER_MIN or current_ticket.request.model_path == ticket.request.model_path
         return current_ticket if is_same_request else None
 
@@ -142,10 +145,10 @@ class PromotionClient:
 
         Raises RingriftError, with the node's message, if the net is not champion.
         """
-        net = {"model_path": model_path_for_digest(sha256), "board_type": game.board_type, "num_players": game.players}
+        body = {"model_path": model_path_for_digest(sha256), "board_type": game.board_type, "num_players": game.players}
         deadline = asyncio.get_running_loop().time() + timeout_s
         while True:
-            response = await self._call_node("POST", "/admin/distribute-model", net)
+            response = await self._call_node("POST", "/admin/distribute-model", body)
             installs = _parse_response(response, ChampionInstallsResponse)
             status = await self._call_node("GET", "/status")
             peers = status.get("alive_peers")

@@ -1,4 +1,4 @@
-"""SyncFacade, AutoSyncDaemon and SyncPlanner, as the RingRift documents name them: what a node fetches from others."""
+"""SyncFacade, AutoSyncDaemon and SyncPlanner: clients that make a node fetch files from other nodes."""
 
 import asyncio
 from enum import StrEnum
@@ -85,13 +85,13 @@ class SyncPlanner:
     def generate_sync_plan(self, cluster_manifest: object = None) -> SyncPlanResponse:
         """Return the files that the node will fetch.
 
-        It already knows what others hold, so `cluster_manifest` is ignored.
+        The node already knows which files the others hold, so `cluster_manifest` is ignored.
         """
         del cluster_manifest
         return node_http().get(SYNC, SyncPlanResponse)
 
     async def execute_sync_plan(self, plan: object = None) -> SyncResponse:
-        """Fetch all that is missing now, also what has been added since the plan."""
+        """Fetch all files that are missing now. `plan` is ignored, so files that appeared after it are included."""
         del plan
         return await sync()
 

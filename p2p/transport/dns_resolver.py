@@ -18,7 +18,8 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from p2p.transport.request_source import is_ip_address
 
-STALE_AFTER_S = 1.0  # after this wait for a lookup, the last addresses are used; less than any connect timeout
+# A lookup that takes longer than this falls back to the last known addresses. It is shorter than any connect timeout.
+STALE_AFTER_S = 1.0
 NAMES_MAX = 1024  # limits both the pending lookups and the names whose last addresses are stored
 WARNING_S = 600.0  # the least time between two log lines about failing lookups
 NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
@@ -105,7 +106,8 @@ class DnsResolver(AbstractResolver):
         future.set_result(addresses)
 
 
-RESOLVER = DnsResolver()  # one per process, like the thread pool that it replaces: many clients live for one request
+# Shared by the whole process, so that its known addresses outlive clients that send only one request.
+RESOLVER = DnsResolver()
 
 
 def _is_temporary_error(error: Exception) -> bool:

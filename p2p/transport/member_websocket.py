@@ -42,7 +42,7 @@ class HandshakeParties(NamedTuple):
 
 
 class EphemeralKey:
-    """This end's share of a new connection's secrets."""
+    """The X25519 key pair that this end generates for one connection."""
 
     def __init__(self) -> None:
         self._private = X25519PrivateKey.generate()
@@ -57,9 +57,9 @@ class FrameAuthenticator:
     """Adds tags to the frames that this end sends, and checks those that it receives."""
 
     def __init__(self, shared: bytes, transcript: bytes, *, is_caller: bool) -> None:
-        derived = blake2b(shared + transcript, digest_size=2 * KEY_BYTES).digest()
-        caller_key = derived[:KEY_BYTES]
-        called_key = derived[KEY_BYTES:]
+        key_material = blake2b(shared + transcript, digest_size=2 * KEY_BYTES).digest()
+        caller_key = key_material[:KEY_BYTES]
+        called_key = key_material[KEY_BYTES:]
         self._send_key = caller_key if is_caller else called_key
         self._receive_key = called_key if is_caller else caller_key
         self._sent = 0
@@ -168,7 +168,7 @@ async def client_handshake(
 
 
 def _build_transcript(parties: HandshakeParties, caller_key: bytes, called_key: bytes) -> bytes:
-    """Return the bytes that the called node signs. Each field has its length, so no two handshakes are alike."""
+    """Return the bytes that the called node signs. Each field is prefixed with its length, to avoid ambiguity."""
     fields = (DOMAIN, *(text.encode() for text in parties), caller_key, called_key)
     return b"".join(len(field).to_bytes(2) + field for field in fields)
 

@@ -21,7 +21,8 @@ from p2p.transport.dns_resolver import RESOLVER
 from p2p.transport.request_source import is_loopback
 
 SAFE_BYTES = 1200  # with headers, this stays below the 1,280 bytes that every IPv6 path and nearly every VPN carries
-# The largest segments that reach an IP address, as found by this task's node (p2p/node/monitoring/path_mtu.py)
+# The largest TCP segment that gets through, by IP address. The node that runs the current task measures these limits
+# (p2p/node/monitoring/path_mtu.py).
 SEGMENT_LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
 UNLIMITED = 0  # a segment size without a limit
 SEGMENT_BYTES_MIN = 536  # every path carries segments of this size
@@ -102,7 +103,7 @@ class PathMtuProbe:
     async def measure_mtu(self) -> MtuBlackHole | None:
         """Find the directions and the MTU of a path that drops large packets.
 
-        Returns None if the result does not repeat.
+        Returns None if a second pair of probes does not confirm the measured size.
         """
         outward = not await self._send_probe(UNLIMITED, inward=False)
         inward = not await self._send_probe(UNLIMITED, outward=False)
@@ -128,14 +129,18 @@ class PathMtuProbe:
         `outward` makes the request large, and `inward` makes the response large.
         """
         padding = "x" * SEGMENT_BYTES_MAX if outward else ""
-        headers = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
-        name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
+        request_head = (
+            f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
+        )
+        server_name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
         try:
             async with asyncio.timeout(self._limit_s):
                 connection = await connect_with_mss(self._addr_info, segment_bytes)
-                reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
+                reader, writer = await asyncio.open_connection(
+                    sock=connection, ssl=self._tls, server_hostname=server_name
+                )
                 try:
-                    writer.write(f"{headers}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
+                    writer.write(f"{request_head}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())
                     response = await (reader.readexactly(RESPONSE_BYTES) if inward else reader.readline())
                 finally:
                     writer.transport.abort()
@@ -175,8 +180,8 @@ async def connect_with_safe_mss(host: str, port: int) -> socket.socket:
 
     Raises OSError if none does.
     """
-    *others, last = await RESOLVER.lookup(host, port)
-    for addr_info in others:
+    *earlier_addresses, last_address = await RESOLVER.lookup(host, port)
+    for addr_info in earlier_addresses:
         with suppress(OSError):
             return await connect_with_mss(addr_info, SAFE_BYTES)
-    return await connect_with_mss(last, SAFE_BYTES)
+    return await connect_with_mss(last_address, SAFE_BYTES)

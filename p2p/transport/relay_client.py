@@ -1,7 +1,10 @@
 """RelayClient: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
 
-relay_server.py has the part in the middle. A relay is called in plain HTTP, even in a cluster with TLS: the requests
-are signed and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
+A node that cannot be dialled parks connections at relays: it opens them and leaves them idle until a caller needs one.
+relay_server.py implements the relay.
+
+A relay is called in plain HTTP, even in a cluster with TLS: the requests are signed and hold no secret, and what is
+sent through the connection afterwards is encrypted from end to end.
 """
 
 import asyncio
@@ -22,7 +25,8 @@ from p2p.transport.server.connection_acceptor import peek_first_byte
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tls.contexts import RelayedCertVerifier
 
-PARKED_AT = 3  # a node parks at this many of the owner's relays, and a guest at as many rented ones too
+# A node parks connections at this many of the cluster's own nodes. A guest also parks at this many rented machines.
+PARKED_AT = 3
 PARKED_EACH = 2  # connections parked at each relay; opening a new one takes two round trips
 TRIED_MAX = 8  # most relays that are tried, because some may be switched off or of an older version
 BUSY_S = 5.0  # the pause before a relay that is full or did not respond is tried again
@@ -37,7 +41,7 @@ FindRelays = Callable[[str, ClusterState], list[str]]
 
 
 class RelayClient:
-    """The relays that a node uses, and its own work as one (`relay`); `async with` opens and closes the client."""
+    """Uses other nodes as relays, and runs this node's own `relay`; `async with` opens and closes the client."""
 
     def __init__(
         self,
@@ -57,7 +61,7 @@ class RelayClient:
         """
         self.relay = relay_server.RelayServer(pace)
         self.trust = trust
-        self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
+        self.serve: Serve | None = None  # passes a parked connection to this node's HTTP server once a caller uses it
         self._node = caller.node
         self._source = source
         self._calls = {
@@ -83,8 +87,8 @@ class RelayClient:
     async def dial(self, node: str, lane: Lane = Lane.CONTROL) -> socket.socket:
         """Open a TCP connection to a node, through the first relay at which it has parked one.
 
-        File traffic prefers rented relays, and control traffic the owner's. Raises OSError if no relay has a
-        connection.
+        File traffic prefers rented relays, and control traffic prefers the cluster's own nodes. Raises OSError if no
+        relay has a connection.
         """
         finders = relay_server.find_relays_for_node, relay_server.find_rented_relays
         relays = [relay for find in finders for relay in self._list_usable_relays(find, node, lane)]
@@ -143,7 +147,7 @@ class RelayClient:
                 await asyncio.get_running_loop().sock_sendall(connection, relay_server.READY)
                 is_used = await self._wait_until_claimed(connection, find, relay)
                 if is_used:
-                    serve(connection, relay)  # detaches it
+                    serve(connection, relay)  # takes over the socket, so leaving the block does not close it
                 return is_used
         except (signed_calls.CallError, OSError):
             return False
@@ -153,7 +157,7 @@ class RelayClient:
     async def _wait_until_claimed(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
         """Wait until another node uses a parked connection.
 
-        Returns False if the relay closes it or new members outrank it.
+        Returns False if the relay closes the connection, or is no longer among the relays that callers try.
         """
         self.parked += 1
         try:

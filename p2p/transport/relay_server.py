@@ -2,7 +2,8 @@
 
 Such a node opens connections to this one and leaves them here, parked. When another member requests one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
-Both begin as HTTP `Upgrade` requests (p2p/api/peer/connection_relay.py); relay_client.py has the other two sides.
+Both connections begin as HTTP `Upgrade` requests (p2p/api/peer/connection_relay.py). relay_client.py implements the
+caller and the node that is called.
 """
 
 import asyncio
@@ -20,11 +21,11 @@ from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tcp import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # the error code for a node that has parked no connection here
-READY = b"\n"  # a node sends it after the 101 response, when it reads the connection itself
+READY = b"\n"  # a node sends this after the 101 response, once it has taken the connection over from aiohttp
 PARKED_MAX = 64  # most parked connections of all nodes together
-PARKED_PER_NODE_MAX = 4  # a new one replaces the oldest, which the node may have lost
+PARKED_PER_NODE_MAX = 4  # beyond this, a new connection replaces the oldest, which may be dead
 STREAMS_MAX = 96  # most pairs of connections in use, per lane
-STREAMS_PER_NODE_MAX = 32  # as many as a node accepts from one address; others use its next relay
+STREAMS_PER_NODE_MAX = 32  # as many as a node accepts from one address; further callers use its next relay
 PARK_AGAIN_S = 3.0  # how long a node may take to park a new connection after one was used
 IDLE_S = 120.0  # a stream ends after this long without a byte in either direction; longer than any long poll
 PART_BYTES = 1 << 16  # bytes that are copied before other tasks get their turn
@@ -41,16 +42,16 @@ def find_relays_for_node(node: str, state: ClusterState) -> list[str]:
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
     Guests are left out.
     """
-    dialable = (
+    dialable_nodes = (
         member.node
         for member in state.members.values()
         if member.addresses and member.node != node and not member.is_guest
     )
-    return _sort_relays_by_hash(node, dialable)
+    return _sort_relays_by_hash(node, dialable_nodes)
 
 
 def find_rented_relays(node: str, state: ClusterState) -> list[str]:
-    """Return the rented machines that may relay calls to a guest, so that its files bypass the owner.
+    """Return the rented machines that may relay calls to a guest, so that its files bypass the cluster's own nodes.
 
     The list is empty if the node is not a guest.
     """
@@ -150,8 +151,8 @@ class RelayServer:
         node = self._nodes.get(name)
         if node is None or self._streams is None:
             raise _not_parked_error(name)
-        total = sum(other.streams[lane] for other in self._nodes.values())
-        if node.streams[lane] >= STREAMS_PER_NODE_MAX or total >= STREAMS_MAX:
+        total_streams = sum(other.streams[lane] for other in self._nodes.values())
+        if node.streams[lane] >= STREAMS_PER_NODE_MAX or total_streams >= STREAMS_MAX:
             raise BusyError("too many relayed connections on this node")
 
         # A node whose connection was just used gets a moment to park another.
@@ -228,7 +229,7 @@ class RelayServer:
             self.bytes += size
             if self._pace is not None and lane is Lane.FILE:
                 await self._pace(size)
-            await asyncio.sleep(0)  # the two calls return at once while data flows
+            await asyncio.sleep(0)  # let other tasks run: the socket calls above do not suspend while data flows
         target.shutdown(socket.SHUT_WR)
 
 

@@ -17,7 +17,7 @@ FORWARDING = frozenset({
     "cf-ray", "client-ip",
 })  # fmt: skip
 FORWARDING_PREFIX = "x-forwarded-"
-CACHED = 1024  # cached addresses; every request looks up those of its connection
+CACHED = 1024  # size of the address caches; every request looks up the addresses of its connection
 IPV6_SITE_BITS = 64  # one client usually has all addresses of a /64 network
 
 

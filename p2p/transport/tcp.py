@@ -1,7 +1,7 @@
 """TCP sockets at the kernel's level: portable options, round-trip times, and the time of the last send.
 
-A Python or a kernel may lack an option. Python has only the constants of the system that it was built on, and conda's
-is built on a very old one. The numbers are part of the kernel's ABI, so they work there too.
+Python or the kernel may lack an option. Python has only the constants of the system that it was built on, and conda
+builds it on a very old one. A missing constant is replaced by its number, which the kernel's ABI keeps stable.
 
 Round-trip times come from the kernel, whose figure a busy process does not inflate.
 """
@@ -65,8 +65,8 @@ class LastSendTimeSocket(socket.socket):
 class RelayedSocket(LastSendTimeSocket):
     """A connection that another node has made through a relay.
 
-    It comes from elsewhere, so it has the name of the relay in place of an address: that of a relay on this machine
-    would give it the rights of a local program (request_source.py).
+    It reports the relay's name in place of an address. The address of a relay on this machine would give the remote
+    caller the rights of a local program (request_source.py).
     """
 
     relay = ""

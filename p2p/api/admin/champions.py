@@ -7,7 +7,7 @@ GET  /admin/promote/{number}   one request and its result
 POST /admin/rollback           {"model_id" or "board_type" and "num_players", "to_version" or "to_sha256", "reason"}
 GET  /admin/rollback           rollbacks, newest first
 GET  /admin/rollback/{game}    whether the champion should be rolled back
-POST /admin/rollback/{game}/baseline   {"metrics"}: kept with the version in production
+POST /admin/rollback/{game}/baseline   {"metrics"}: stored as the baseline of the current champion
 
 `model_path` names a file under `models/` of the node that receives the request; a child process reads it. The numbers
 of tickets are described in docs/formats/promotion-requests.md.
@@ -55,10 +55,10 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds
 
-DIGITS_MAX = 18  # longest number of a promotion request
-REQUESTS_MAX = 100  # promotion requests in a response
-HISTORY_MAX = 100  # rollbacks in a response
-CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # a champion's file name is one of these and its game
+DIGITS_MAX = 18  # most digits in the number of a promotion request
+REQUESTS_MAX = 100  # most promotion requests in a response
+HISTORY_MAX = 100  # most rollbacks in a response
+CHAMPION_PREFIXES = ("canonical_", "ringrift_best_")  # a champion's file name is one of these, followed by its game
 
 
 def promote_rollback_handlers(node: NodeFacade) -> Handlers:
@@ -70,11 +70,12 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
         body = await parse_request_body(request, PromoteRequest)
         if body.dry_run:
-            if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
+            if FORWARDED_BY not in request.headers:  # only the node that the user has called can check the file
                 await require_net_exists(node, body)
             learner = node.state.learner(str(body.config_key))
             plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.common_search_version)
             return json_response(responses.GauntletPlanResponse(dry_run=True, plan=plan))
+
         promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
         return await submit_promotion(node, promotion, request)
 
@@ -174,6 +175,7 @@ def distribute_champion_handlers(node: NodeFacade) -> Handlers:
         learner = find_game_learner_for_net(node, body, path, sha256)
         if sha256 != learner.champion and not body.force:
             raise RequestError(_not_champion_message(learner, path, sha256), 409)
+
         await _store_sync_strategy(node, body, learner, sha256)
         if sha256 == learner.champion:
             return _distribution_response(node, node.state.learner(learner.game))
@@ -183,7 +185,7 @@ def distribute_champion_handlers(node: NodeFacade) -> Handlers:
         key = ConfigKey.parse(learner.game)
         if any(reign.sha256 == sha256 for reign in learner.reigns):
             node.intake.remember_source_node(body.model_path, request.headers.get(FORWARDED_BY))
-            await node.intake.register(body.model_path, key)  # its file may have been deleted here
+            await node.intake.register(body.model_path, key)  # this node may have deleted the net's file
             result = await node.rollback.rollback_model(learner.game, None, reason, sha256)
             if not result.success:
                 raise RequestError(result.failure_reason or "it was refused", 409)

@@ -102,17 +102,17 @@ class SettingsApi:
         return json_response(config)
 
     async def _get_history(self, _request: web.Request) -> web.Response:
-        stored = self._node.state.settings or ClusterSettings()
-        entries = (
+        stored_settings = self._node.state.settings or ClusterSettings()
+        revisions = (
             cluster_settings.ConfigRevision(
                 **dict(revision.origin),
                 at=revision.at,
                 reason=revision.reason,
                 changes=_list_changes(revision.before, revision.after),
             )
-            for revision in reversed(stored.history)
+            for revision in reversed(stored_settings.history)
         )
-        return json_response(cluster_settings.ConfigHistory(revisions=tuple(entries)))
+        return json_response(cluster_settings.ConfigHistory(revisions=tuple(revisions)))
 
     async def _change_settings(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, cluster_settings.ConfigChangeRequest)
@@ -164,8 +164,8 @@ class SettingsApi:
             if source is not SettingsChangeSource.UNDO:  # every undo is recorded, so that the next goes further back
                 patch = drop_redundant(settings, patch)
 
-            changed = patch != SettingsPatch() and not body.dry_run
-            if changed:
+            is_changed = patch != SettingsPatch() and not body.dry_run
+            if is_changed:
                 command = ChangeSettings(
                     expected=settings.revision,
                     values=dict(patch.values),
@@ -179,9 +179,9 @@ class SettingsApi:
                     raise RequestError(f"nothing was changed: {result.reason}; try again", 409, code=CONFLICT)
 
         changes = _list_changes(settings.select_values((*patch.values, *patch.unset)), patch.values)
-        revision = settings.revision + 1 if changed else settings.revision
+        revision = settings.revision + 1 if is_changed else settings.revision
         response = cluster_settings.ConfigChangeResult(
-            changed=changed, revision=revision, dry_run=body.dry_run, changes=changes
+            changed=is_changed, revision=revision, dry_run=body.dry_run, changes=changes
         )
         return json_response(response)
 
@@ -241,9 +241,11 @@ def _describe_settings(
 
 
 def _list_changes(before: Values, after: Values) -> tuple[cluster_settings.SettingChange, ...]:
-    old = effective_values(before)
-    new = effective_values(after)
+    old_values = effective_values(before)
+    new_values = effective_values(after)
     return tuple(
-        cluster_settings.SettingChange(key=key, before=old.get(key), after=new.get(key), is_set=key in after)
+        cluster_settings.SettingChange(
+            key=key, before=old_values.get(key), after=new_values.get(key), is_set=key in after
+        )
         for key in sorted({*before, *after})
     )

@@ -35,7 +35,7 @@ class ExperimentsApi:
     def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
         self._node = node
         self._settings = settings
-        self._start_lock = asyncio.Lock()  # keeps a concurrent request from starting a newer experiment
+        self._start_lock = asyncio.Lock()  # ensures that the newest experiment is the one that this request has started
 
     @property
     def handlers(self) -> Handlers:
@@ -71,7 +71,7 @@ class ExperimentsApi:
             except (RulesError, ConfigError) as error:
                 raise RequestError(str(error)) from None
 
-            # The first report is slow. If the client gives up meanwhile, nothing has started.
+            # The first report is slow, so build it before the start: a client that gives up leaves nothing running.
             report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
             if not body.dry_run:
                 await self._add_bundled_parent(body.parent, plan.design)

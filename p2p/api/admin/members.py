@@ -97,5 +97,5 @@ def with_local_self_pause(handlers: Handlers, own: PausableNode) -> Handlers:
             return await handlers[RESUME](request)
         return json_response(response)
 
-    replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
-    return {**handlers, **replaced}
+    local_handlers: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
+    return {**handlers, **local_handlers}

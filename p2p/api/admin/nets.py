@@ -35,12 +35,12 @@ from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
-ADD_WAIT_S = SUSPECT_LEADER_S / 4  # a forwarding node that waits longer suspects that its leader is gone
+ADD_WAIT_S = SUSPECT_LEADER_S / 4  # respond well before a forwarding node suspects that the leader is gone
 DOWNLOAD_WAIT_S = 45.0  # how long a download waits for a net from another node; proxies give up after 60 s
 
 
 class NetsApi:
-    """The leader handles the routes under /admin; every node serves downloads."""
+    """Handles requests about nets. The leader serves the routes under /admin, and every node serves downloads."""
 
     def __init__(self, node: NodeFacade, files: FileExchangeContext, operations: PolledOperations) -> None:
         self._node = node

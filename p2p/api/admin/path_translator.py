@@ -89,19 +89,20 @@ class NetPathTranslator:
         key = ConfigKey.parse(find_game_learner_for_net(self._node, body, path, sha256).game)
         if body.force:
             self._node.promotion.log.remember_path(ticket_number(sha256), body.model_path)
-        game = {"board_type": key.board_type, "num_players": key.players}
-        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256), **game})
+        game_fields = {"board_type": key.board_type, "num_players": key.players}
+        return patch_json(content, {"model_path": await self._share_as_digest_path(path, sha256), **game_fields})
 
     async def _share_as_digest_path(self, path: Path, sha256: str) -> str:
         """Offer a file to other nodes, and return the path that names it by its digest."""
-        await asyncio.to_thread(self._node.intake.require_readable_by_members, path)  # fetching registers it there
+        # Check first, because the leader registers the net as soon as it has fetched the file.
+        await asyncio.to_thread(self._node.intake.require_readable_by_members, path)
         self._catalogue.add_unlisted_file(sha256, path)
         return model_path_for_digest(sha256)
 
     async def _rewrite_rollback_body(self, content: bytes) -> bytes:
         body = parse_json_body(content, RollbackRequest, lenient=True)
-        numbers = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
-        sha256 = numbers.resolve_digest(body.to_version, body.to_sha256)
+        version_resolver = await self._load_version_numbers(str(ConfigKey.parse(body.game)))
+        sha256 = version_resolver.resolve_digest(body.to_version, body.to_sha256)
         return patch_json(content, {"to_version": None, "to_sha256": sha256})
 
     async def _load_version_numbers(self, game: str) -> NetVersionResolver:
@@ -114,13 +115,14 @@ class NetPathTranslator:
         ticket = try_parse_response(content, PromotionTicket)
         if ticket is not None:
             return (await self._localize_ticket_paths(ticket, INSTALL_S)).model_dump_json().encode()
+
         result = try_parse_response(content, RollbackResult)
         if result is None:
             return content
-        numbers = await self._load_version_numbers(result.model_id)
+        version_resolver = await self._load_version_numbers(result.model_id)
         local_fields = {
-            "from_version": numbers.listed.get(result.from_sha256 or ""),
-            "to_version": numbers.listed.get(result.to_sha256 or ""),
+            "from_version": version_resolver.listed.get(result.from_sha256 or ""),
+            "to_version": version_resolver.listed.get(result.to_sha256 or ""),
             "canonical_path": await self._installer.wait_installed(result.model_id, result.to_sha256 or "", INSTALL_S),
         }
         return result.model_copy(update=local_fields).model_dump_json().encode()
@@ -146,8 +148,8 @@ class NetPathTranslator:
         result = ticket.result
         if result is None or result.canonical_path is None:
             return ticket
-        installed = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
-        local_fields = {"canonical_path": installed, "remark": "" if installed else NOT_HERE_YET}
+        installed_path = await self._installer.wait_installed(result.game, result.sha256 or "", install_s)
+        local_fields = {"canonical_path": installed_path, "remark": "" if installed_path else NOT_HERE_YET}
         return ticket.model_copy(update={"result": result.model_copy(update=local_fields)})
 
 

@@ -79,9 +79,11 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
     exported = dict[str, FileRef]()
     make_folder(target)
     for shard in window:
-        arrays = shard_path(folder, game, shard.stem)
-        files = (arrays, arrays.with_suffix(MANIFEST_SUFFIX))  # the manifest last, because it marks a shard as complete
-        if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in files):
+        arrays_path = shard_path(folder, game, shard.stem)
+        # The manifest is copied last, because it marks a shard as complete.
+        shard_files = (arrays_path, arrays_path.with_suffix(MANIFEST_SUFFIX))
+        # A shard is exported if both files are left from the previous export or can be copied now.
+        if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in shard_files):
             exported[shard.stem] = shard
 
     for path in target.glob(SHARD_PATTERN):
@@ -111,7 +113,8 @@ def manual_job_handlers(node: NodeFacade) -> Handlers:
     async def cleanup(request: web.Request) -> web.Response:
         await parse_request_body(request, EmptyBody)
         member = node.state.members.get(node.local.name)
-        if member is None or member.session != node.local.session:  # its state may still lack active jobs
+        # This node's copy of the state may still lack active jobs.
+        if member is None or member.session != node.local.session:
             raise RequestError("this node is still joining the cluster; try again", 503)
         removed = await asyncio.to_thread(node.local.jobs.cleanup_completed_jobs, node.state)
         return json_response(pipeline_triggers.CleanupResponse(removed=removed))
@@ -160,7 +163,9 @@ def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_trig
     machines = node.local.machines
     rows = []
     unfit = node.local.unfit_nodes
-    configs = scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
+    next_game_by_node = (
+        scheduler.pick_config_per_node(node.state, node.clock(), unfit) if node.settings.active_games else {}
+    )
 
     for ranked in _rank_nodes_for_job(node, command):
         member = node.state.members[ranked.node]
@@ -174,7 +179,7 @@ def _preview_node_schedules(node: NodeFacade, command: Enqueue) -> pipeline_trig
             score=ranked.score,
             parts=dict(ranked.parts),
             unfit=ranked.unfit,
-            next_config=configs.get(ranked.node),
+            next_config=next_game_by_node.get(ranked.node),
             gpu_jobs=targets.gpu,
             cpu_jobs=targets.cpu,
         )
@@ -186,8 +191,8 @@ def file_sync_handlers(exchange: PeerFileExchange) -> Handlers:
     """Return the handlers, by route."""
 
     async def plan(_request: web.Request) -> web.Response:
-        planned = (file for replicator in exchange.replicators for file in replicator.planned_fetches())
-        files = await asyncio.to_thread(lambda: tuple(planned))
+        planned_files = (file for replicator in exchange.replicators for file in replicator.planned_fetches())
+        files = await asyncio.to_thread(lambda: tuple(planned_files))
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:

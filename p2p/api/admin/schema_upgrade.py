@@ -34,7 +34,7 @@ def schema_upgrade_handlers(
     async def status(request: web.Request) -> web.StreamResponse:
         """Respond with the leader's upgrade status, because the leader hears from all members.
 
-        If the leader does not respond or lacks the newest schema, respond with this node's own.
+        If the leader does not respond or lacks the newest schema, respond with this node's own status.
         """
         with suppress(RequestError, TimeoutError):
             async with asyncio.timeout(LEADER_S):

@@ -86,7 +86,7 @@ class PolledOperations:
 
 
 class UploadsApi:
-    """The uploads to one node; its service also runs the `operations` of NetsApi."""
+    """Handles uploads to this node. Its service also runs the polled `operations` that NetsApi starts."""
 
     def __init__(self, node: NodeFacade, monotonic: Callable[[], float]) -> None:
         self._node = node

@@ -66,6 +66,7 @@ def watch_and_propose_handlers(
 
     async def watch(request: web.Request) -> web.Response:
         _require_voter(voters)
+        # A caller that sends `copied` has a copy of the state on its disk.
         if _parse_uint_param(request, "copied"):
             voters.copy_holders.add(request[SENDER])
 

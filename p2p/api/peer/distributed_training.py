@@ -1,6 +1,7 @@
-"""Handlers through which nodes share a training run: copies to resume it from, and rounds made by helpers.
+"""Handlers for training runs on several nodes: checkpoint copies, DiLoCo rounds, and the DDP rendezvous.
 
-Nodes of 0.3.0 recruit helpers by calls instead of jobs. They are declined, and continue without this node.
+Nodes of 0.3.0 recruit helpers by direct calls instead of jobs. Such calls are declined, so those nodes train without
+this one.
 """
 
 from aiohttp import web
@@ -45,12 +46,12 @@ def diloco_helper_handlers(helper: DilocoHelperRelay) -> Handlers:
         raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
 
     async def train(request: web.Request) -> web.Response:
-        start = await parse_request_body(request, WeightsRef)
+        start_weights = await parse_request_body(request, WeightsRef)
         try:
-            change = await helper.train_round(request[SENDER], request.match_info["job"], start)
+            weight_change = await helper.train_round(request[SENDER], request.match_info["job"], start_weights)
         except RingriftError as error:
             raise _cannot_help_error(error) from error
-        return raw_json_response(change.model_dump_json())
+        return raw_json_response(weight_change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
         await parse_request_body(request, RunHelpersRequest)

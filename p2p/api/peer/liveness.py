@@ -61,11 +61,12 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
     async def heartbeat(request: web.Request) -> web.Response:
         report = await parse_request_body(request, NodeReport)
         node = request[SENDER]
-        if excess := describe_out_of_bounds(report):
-            raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
+        if bounds_problem := describe_out_of_bounds(report):
+            raise RequestError(f"the heartbeat of {node} is implausible: {bounds_problem}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:
             raise RequestError("this node is not the leader", 409, code="not_leader")
 
+        # Refuse a second process that runs under a member's name, and record only heartbeats of the current session.
         state = leader.state
         now = clocks.monotonic()
         member = state.members.get(node)
@@ -79,7 +80,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         summary = membership.leader_summary(state, now)
         summary = trim_summary(summary, node, len(state.members), is_guest=state.is_guest(node))
 
-        # Older nodes get only the fields that they can read. Newer ones ask for the others in the query.
+        # Older nodes get only the fields that they can read. Newer nodes request the extra fields in the query.
         wants_gauges = GAUGES in request.query
         is_extended = EXTENDED_QUERY in request.query
         if not is_extended:

@@ -39,8 +39,8 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, event_filter)
 
         limit = json_io.parse_limit_param(request)
-        is_newest = json_io.parse_int_param(request, "newest", 0, 1)
-        page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, event_filter)
+        wants_newest = json_io.parse_int_param(request, "newest", 0, 1)
+        page = journal.after(parse_since_param(request), sys.maxsize if wants_newest else limit, event_filter)
         page = replace(page, entries=page.entries[-limit:])
         return json_io.raw_json_response(await asyncio.to_thread(encode_event_page, page))
 

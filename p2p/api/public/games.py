@@ -85,10 +85,10 @@ class GameLookupApi:
 
         # The merged page stops at the newest cursor of any node, because that node's older games are still missing.
         cursors = (response.next for response in pages if response.next is not None)
-        end = max(cursors, key=lambda cursor: parse_cursor(cursor)[0], default="")
+        end_cursor = max(cursors, key=lambda cursor: parse_cursor(cursor)[0], default="")
         # Filter again, because older nodes apply fewer filters.
         rows = (row for response in pages for row in response.games if matches_query(row, query))
-        return json_io.json_response(paginate_games(deduplicate_games(rows), end, query.limit))
+        return json_io.json_response(paginate_games(deduplicate_games(rows), end_cursor, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
         list_games = (
@@ -131,27 +131,30 @@ class GameLookupApi:
         return await self._unwrap_or_query_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
     async def _get_decisive_positions(self, request: web.Request) -> web.Response:
-        new = await find_digest_prefix(self._node, request.match_info["sha256"])
-        old = await find_digest_prefix(self._node, request.match_info["other"])
-        response = await self._play.request("against", new=new, old=old)
-        gauntlet_nodes = self._find_gauntlet_nodes(new)
-        path = f"/models/{new}/against/{old}"
+        new_digest = await find_digest_prefix(self._node, request.match_info["sha256"])
+        old_digest = await find_digest_prefix(self._node, request.match_info["other"])
+        response = await self._play.request("against", new=new_digest, old=old_digest)
+        gauntlet_nodes = self._find_gauntlet_nodes(new_digest)
+        path = f"/models/{new_digest}/against/{old_digest}"
         content = await self._unwrap_or_query_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
         return json_io.raw_json_response(content)
 
     async def _unwrap_or_query_holders(
         self, response: WorkerHttpResponse, path: str, holders: Iterable[str], *, own_only: bool
     ) -> bytes:
-        """Return the body of this node's response, or if that is a 404, of another node that has the game."""
+        """Return the body of the local response. After a 404, request `path` from the nodes that may have the game."""
         if response.status != 404 or own_only:
             return json_or_raise(response)
 
-        missing = json.loads(response.content)
-        stem = missing["stem"]
-        file_holders = (missing["node"], *self._exchange.peers.holders_of_digest_prefix(stem)) if stem else ()
+        # The error may name a node to ask, and the digest prefix of the file that has the game.
+        error_body = json.loads(response.content)
+        digest_prefix = error_body["stem"]
+        file_holders = (
+            (error_body["node"], *self._exchange.peers.holders_of_digest_prefix(digest_prefix)) if digest_prefix else ()
+        )
         live_peers = self._exchange.live_peers()
         calls = self._exchange.calls
-        for node in dict.fromkeys((missing["node"], *file_holders, *holders)):
+        for node in dict.fromkeys((error_body["node"], *file_holders, *holders)):
             if node in live_peers:
                 with suppress(CallError):
                     return await calls.request(node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX)

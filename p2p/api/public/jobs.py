@@ -42,10 +42,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
         state = source.state
         activity = source.job_activity
         limit = parse_limit_param(request)
-        eta = build_eta_estimator(state, source.settings, source.clock(), activity)
+        eta_estimator = build_eta_estimator(state, source.settings, source.clock(), activity)
 
         def build_response() -> JobsResponse:
-            rows, total = job_details.list_job_rows(eta, activity, job_filter, limit)
+            rows, total = job_details.list_job_rows(eta_estimator, activity, job_filter, limit)
             return JobsResponse(jobs=rows, total=total)
 
         return await build_response_in_thread(build_response)
@@ -65,9 +65,9 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
             activity = source.job_activity.get(job.id)
             return await build_response_in_thread(partial(_read_loss_curve, source.folder, job, activity))
         except RequestError:
-            if (replicated := _read_curve_from_state(source, job)) is None:
+            if (replicated_curve := _read_curve_from_state(source, job)) is None:
                 raise
-            return json_response(replicated)
+            return json_response(replicated_curve)
 
     async def cancel(request: web.Request) -> web.Response:
         job = require_job(source, request)
@@ -101,10 +101,10 @@ def require_job(source: NodeFacade, request: web.Request) -> Job:
 
     Raises RequestError if the state does not know it.
     """
-    name = request.match_info["id"]
-    job = source.state.jobs.get(name)
+    job_id = request.match_info["id"]
+    job = source.state.jobs.get(job_id)
     if job is None:
-        raise RequestError(f"unknown job {name}; only the most recently finished jobs are kept", 404)
+        raise RequestError(f"unknown job {job_id}; only the most recently finished jobs are kept", 404)
     return job
 
 
@@ -120,7 +120,7 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 
 
 def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
-    """Capture the current state in a function that builds the response in a thread."""
+    """Return a function that builds a job's response from the state as it is now. It can run in a thread."""
     local = source.local
     quarantined = source.local.membership.reliability.quarantined
     context = job_details.DispatchContext(
@@ -167,7 +167,7 @@ def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | 
 
 
 def _count_total_steps(job: Job, activity: JobActivity | None) -> int:
-    """Return a run's total steps, from the most reliable source. A run may take fewer than its task allows."""
+    """Return a run's total steps, from its outcome, else its latest report, else the limit in its task."""
     if isinstance(job.outcome, TrainingOutcome):
         return job.outcome.steps
     reported_steps = None if activity is None else activity.report.get("steps")

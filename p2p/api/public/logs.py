@@ -1,4 +1,4 @@
-"""Handlers of logs: those of jobs, the saved tails that replace them when a machine is gone, and those of nodes."""
+"""Handlers for the logs of jobs and nodes. If a job's machine is gone, its saved last lines (its tail) are served."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -31,7 +31,7 @@ from ringrift_core.errors import StorageError
 BYTE_MAX = 10**15  # the largest byte offset that a query may name
 FOLLOW_S = 2.0  # how often a followed log is polled; a node accepts only about 30 calls a second from another one
 QUIET_POLLS = 7  # after this many polls without a line, a comment shows that the stream is alive
-# More nodes are queried for a tail than store it, because their ranking changes as nodes come and go.
+# More nodes are queried than store a tail, because the choice of holders changes as nodes join and leave.
 HOLDERS_QUERIED = 7
 HOLDER_S = 2.0  # how long to wait for a node that may hold a tail
 NODE_LINES = 200
@@ -56,7 +56,7 @@ class LogsApi:
         self._streams = streams
         self._store = store
         self._secrets = secrets
-        self._saving = asyncio.Lock()  # when many jobs fail at once, their tails take one thread
+        self._saving = asyncio.Lock()  # saves one tail at a time, so that many failing jobs occupy only one thread
 
     @property
     def handlers(self) -> Handlers:
@@ -87,7 +87,7 @@ class LogsApi:
         Raises RequestError if neither is available.
         """
         job = require_job(self._source, request)
-        # A call to a machine that has vanished takes seconds to fail
+        # For a silent node, try the saved tail first: a call to a vanished machine takes seconds to fail.
         is_silent = self._find_job_node(job) in self._source.local.silent_nodes
         page = await self._read_saved_page(request, job, offset) if is_silent else None
         try:
@@ -118,10 +118,12 @@ class LogsApi:
         return JobLogResponse(lines=page.lines, next=page.next, ended=is_over and page.is_end, node=own_node)
 
     async def _read_saved_page(self, request: web.Request, job: Job, offset: int) -> JobLogResponse | None:
-        if SENDER in request or not job.fence:  # the calling node looks for a tail itself
+        # A node that forwards a request looks for the tail itself, and a job that was never assigned has no tail.
+        if SENDER in request or not job.fence:
             return None
         tails = (await self._collect_tails(request, job.id)).tails
-        if not tails or (job.status in ASSIGNED and tails[-1].node != job.node):  # an old attempt is not this log
+        # While the job is assigned, a tail from another node belongs to an earlier attempt.
+        if not tails or (job.status in ASSIGNED and tails[-1].node != job.node):
             return None
 
         tail = tails[-1]
@@ -134,7 +136,7 @@ class LogsApi:
         )
 
     async def _stream_job_log(self, request: web.Request, page: JobLogResponse, response: web.StreamResponse) -> None:
-        """Write lines as they arrive, starting with a first page. A job that moves continues with its new log."""
+        """Stream log lines as they arrive, starting with `page`. If the job moves, follow the log on its new node."""
         quiet_polls = 0
         while True:
             if page.lines:
@@ -150,10 +152,11 @@ class LogsApi:
                 await asyncio.sleep(FOLLOW_S)
 
             previous_page = page
-            with suppress(RequestError, StorageError):  # its node may come back, or lose the job
+            with suppress(RequestError, StorageError):  # keep polling: the node may return, or the job may move
                 page = await self._read_job_log_page(request, previous_page.next)
                 if page.node != previous_page.node:
                     page = await self._read_job_log_page(request, 0)
+            # If the read has failed, keep the position but do not send the same lines again.
             if page is previous_page:
                 page = previous_page.model_copy(update={"lines": ()})
 
@@ -171,22 +174,24 @@ class LogsApi:
     async def _collect_tails(self, request: web.Request, job: str) -> LogTailsResponse:
         """Return the most complete tail of each attempt that this node or another holder has."""
         tails = await run_in_thread(lambda: self._store.load(job))
-        unavailable = []
+        unavailable_holders = []
 
         async def query(holder: str) -> None:
             try:
                 response = await self._peers.fetch_record(holder, f"/jobs/{job}/log-tails", LogTailsResponse, HOLDER_S)
                 tails.extend(response.tails)
             except RequestError:
-                unavailable.append(holder)
+                unavailable_holders.append(holder)
 
         holders = rank_log_holders(self._source.state, self._source.local.silent_nodes)[:HOLDERS_QUERIED]
         await asyncio.gather(*(query(holder) for holder in holders if self._peers.should_forward_to(request, holder)))
 
         # For each attempt, prefer the tail that was saved at its failure, and then the one that reaches furthest.
         tails.sort(key=lambda tail: (tail.fence, tail.failure is not None, tail.end))
-        by_attempt = {tail.fence: tail for tail in tails}
-        return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
+        tails_by_attempt = {tail.fence: tail for tail in tails}
+        return LogTailsResponse(
+            tails=tuple(tails_by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable_holders)
+        )
 
     async def _store_uploaded_tail(self, request: web.Request) -> web.Response:
         upload = await parse_request_body(request, LogTailUpload)
@@ -200,8 +205,8 @@ class LogsApi:
 
         async with self._saving:
             failure = None if upload.failure is None else redact_lines([upload.failure], self._secrets())[0]
-            redacted = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
-            tail = LogTail(**dict(upload) | redacted, node=sender, saved_at=self._source.clock())
+            redacted_fields = {"lines": await self._redact_secrets(upload.lines), "failure": failure}
+            tail = LogTail(**dict(upload) | redacted_fields, node=sender, saved_at=self._source.clock())
             await run_in_thread(lambda: self._store.save(job.id, tail, state.jobs))
         return web.Response(status=204)
 

@@ -71,12 +71,14 @@ def ai_move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Ha
         body = await parse_request_body(request, schemas.MoveRequest)
         champion = await champions.get_loaded_champion(str(body.key)) if may_use_champion(body) else None
         try:
-            search = resolve_move_spec(body, task, champion and champion.player, now)
+            move_spec = resolve_move_spec(body, task, champion and champion.player, now)
         except schemas.UnservableRequestError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
-            file = champion and champion.file
-            response = await workers.request(task, encode_worker_request(search), file, game_affinity_hash(body))
+            checkpoint = champion and champion.file
+            response = await workers.request(
+                task, encode_worker_request(move_spec), checkpoint, game_affinity_hash(body)
+            )
         return raw_json_response(unwrap_worker_response(response))
 
     async def position(request: web.Request) -> web.Response:

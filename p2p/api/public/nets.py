@@ -1,4 +1,4 @@
-"""Handlers of nets: lists, single ones, the gauntlet that decided, and a net's lineage.
+"""Handlers that list nets, and show a net, its latest gauntlet and its lineage.
 
 Facts that the replicated state has dropped are looked up in this node's files, and then on the nodes that hold them.
 """
@@ -29,7 +29,7 @@ from p2p.transport.server.json_io import Handlers, get_query_param, json_respons
 from ringrift_core.errors import StorageError
 
 HOLDERS_MAX = 3  # most nodes that are queried for one result
-GAPS_MAX = 5  # most ancestors that other nodes are queried about
+GAPS_MAX = 5  # most ancestors with missing details that other nodes are queried about
 
 
 class FileHolders(Protocol):
@@ -47,7 +47,7 @@ def model_handlers(
 ) -> Handlers:
     """Return the handlers, by route."""
     cache = ResultCache(monotonic)
-    history = NetProvenanceLookup(source, peers, files)
+    provenance = NetProvenanceLookup(source, peers, files)
 
     async def models(request: web.Request) -> web.Response:
         game = parse_game_param(request)
@@ -59,11 +59,11 @@ def model_handlers(
         return json_response(await requested_model(request))
 
     async def gate(request: web.Request) -> web.Response:
-        report = await history.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
+        report = await provenance.fetch_gate_report(await requested_model(request), may_query=SENDER not in request)
         return json_response(GauntletReportResponse(**dict(report)))
 
     async def parents(request: web.Request) -> web.Response:
-        lineage = await history.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
+        lineage = await provenance.fetch_lineage(await requested_model(request), may_query=SENDER not in request)
         return json_response(LineageResponse(nets=lineage))
 
     async def requested_model(request: web.Request) -> ModelRow:
@@ -137,10 +137,10 @@ class NetProvenanceLookup:
         ancestors = {net.sha256: net for net in chain}
 
         # An ancestor has no `rules` if its checkpoint could not be read here.
-        gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
-        for gap in gaps[:GAPS_MAX]:
-            if ancestors[gap].rules is None:  # no earlier response had it
-                ancestors.update(await self._fetch_remote_ancestors(gap))
+        incomplete_digests = [net.sha256 for net in chain if net.rules is None] if may_query else []
+        for digest in incomplete_digests[:GAPS_MAX]:
+            if ancestors[digest].rules is None:  # an earlier response may have filled in the details
+                ancestors.update(await self._fetch_remote_ancestors(digest))
         return tuple(ancestors.values())
 
     async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, NetAncestor]:

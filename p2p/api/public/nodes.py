@@ -51,7 +51,8 @@ from p2p.transport.server.json_io import Handlers, get_query_param, json_respons
 ROWS_TTL_S = 1.0
 ROWS_TTL_PER_BUILD_TIME = 10  # rows are cached for at least this multiple of the time that they took to build
 LEADER_S = 2.0  # how long to wait for the leader before this node reports what it knows itself
-TOTALS_MARKER = b'"causes":'  # follows the rows; an older leader sends only rows, and cannot filter them
+# Marks a response that has totals after its rows. An older leader sends only rows, and cannot filter them.
+TOTALS_MARKER = b'"causes":'
 TOTALS_BYTES_MAX = 1000  # the marker is within this many bytes of the end of a response
 ANY = "any"
 CAUSES = (ANY, *get_args(CauseKind))
@@ -149,7 +150,7 @@ def require_member(source: NodeFacade, request: web.Request) -> str:
 
 
 def mark_caller_row(rows: Sequence[NodeRow], node: str) -> Sequence[NodeRow]:
-    """Return the rows with `self` set for the calling node, which passes them on."""
+    """Return the rows with `self` set only in the row of `node`, which presents the list to its user."""
     return [row if row.self is (row.node_id == node) else row.model_copy(update={"self": not row.self}) for row in rows]
 
 
@@ -166,14 +167,14 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
 
     Pages are ordered by node name, so that paging leaves no node out.
     """
-    matching = list(rows)
+    matching_rows = list(rows)
     if query.cause is not None:
-        matching = [row for row in rows if any(query.cause in {ANY, cause.kind} for cause in row.causes)]
+        matching_rows = [row for row in rows if any(query.cause in {ANY, cause.kind} for cause in row.causes)]
 
-    page = matching
+    page = matching_rows
     next_cursor = None
     if query.limit is not None:
-        later_rows = sorted((row for row in matching if row.node_id > query.cursor), key=lambda row: row.node_id)
+        later_rows = sorted((row for row in matching_rows if row.node_id > query.cursor), key=lambda row: row.node_id)
         page = later_rows[: query.limit]
         next_cursor = page[-1].node_id if len(later_rows) > query.limit else None
 
@@ -182,7 +183,7 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
     return NodesResponse(
         nodes=tuple(page),
         next=next_cursor,
-        total=len(matching),
+        total=len(matching_rows),
         causes=Counter(kind for row in rows for kind in {cause.kind for cause in row.causes}),
         expected_per_h=None if None in expected_rates else sum(rate for rate in expected_rates if rate is not None),
         games_per_h=sum(rates) if rates else None,
@@ -246,8 +247,8 @@ class ResourceUsageApi:
     def _collect_current_samples(self) -> dict[str, bytes]:
         """Return the samples of this node, and of those whose heartbeat it has received within a lease period."""
         local = self._local
-        oldest = time.monotonic() - local.settings.jobs.lease_seconds
-        reports = {node: beat.report for node, beat in local.membership.sightings.latest.items() if beat.at >= oldest}
+        cutoff = time.monotonic() - local.settings.jobs.lease_seconds
+        reports = {node: beat.report for node, beat in local.membership.sightings.latest.items() if beat.at >= cutoff}
         return {
             node: pack_heartbeat_usage(report.resources, report.gpus.devices if report.gpus else ())
             for node, report in (reports | {local.name: local.report}).items()

@@ -83,14 +83,14 @@ class LessonsReviewsApi:
         Only the first request for a game fetches its recording, which may be on another node.
         """
         await parse_request_body(request, EmptyBody)
-        game = request.match_info["id"]
-        response = await self._play.request("study", kind=kind, game=game)
+        game_id = request.match_info["id"]
+        response = await self._play.request("study", kind=kind, game=game_id)
         if response.status == 404:
-            recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(game))
+            recording = await asyncio.to_thread(orjson.loads, await self._games.fetch_recording(game_id))
             if recording["winner"] is None:
                 raise RequestError("this game is still being played; try again when it is over", 409)
             plies = [ply["text"] for ply in recording["plies"]]
-            response = await self._play.request("study", kind=kind, game=game, key=recording["game"], plies=plies)
+            response = await self._play.request("study", kind=kind, game=game_id, key=recording["game"], plies=plies)
         return raw_json_response(json_or_raise(response))
 
 
@@ -131,7 +131,7 @@ class HumanPlayApi:
         return raw_json_response(json_or_raise(response))
 
     async def _choose_hint_player(self, key: ConfigKey) -> str:
-        """Return the player that gives hints: the champion's file, or the expert if that is missing or weaker."""
+        """Choose who gives hints: the champion's file, or the expert if the champion is missing or weaker."""
         learner = self._node.state.learner(str(key))
         if learner.champion is None or build_player_rating(learner, learner.champion).weaker_than_bundled:
             return EXPERT

@@ -38,7 +38,7 @@ from ringrift_core.errors import StorageError
 LEADER_S = 2.0  # how long to wait for the leader's advice
 # Ids of rows about the whole cluster that a leader of an earlier release does not produce.
 UPGRADE_LINES = frozenset({"helpers"})
-# The leader's lines for conditions that a node also shows as its own
+# Ids of the leader's rows for conditions that the affected node also reports itself.
 FORWARDED_LINES = frozenset(f"{MEMBER_ROW} {kind}" for kind in ConditionType if kind not in OBSERVED_TYPES)
 HandlerWrapper = Callable[[Handler], Handler]
 FetchNodeRows = Callable[[], Awaitable[Sequence[NodeRow]]]  # the rows of `/nodes`
@@ -94,7 +94,7 @@ def merge_advice(from_leader: Advice, own: Advice, node: str) -> Advice:
 
 
 def _strip_unusable_remedy(node: str, row: AdviceRow) -> AdviceRow:
-    """Remove the button of a row if its request would have to be sent to another node."""
+    """Remove a row's remedy button if its request would act on `node` instead of the node with the problem."""
     remedy = row.remedy
     if remedy is None or remedy.method is None or remedy.path is None or row.node in {None, node}:
         return row
@@ -108,8 +108,8 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
     def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
-            stored = {game: source.rollback.baseline_elo(game) for game in status.champions}
-            baselines = {game: elo for game, elo in stored.items() if elo is not None}
+            stored_baselines = {game: source.rollback.baseline_elo(game) for game in status.champions}
+            baselines = {game: elo for game, elo in stored_baselines.items() if elo is not None}
         return render_metrics(status, state, counts, baselines)
 
     async def health(_request: web.Request) -> web.Response:
@@ -155,6 +155,6 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
 def encode_full_status(status: NodeStatus, state: ClusterState, silent: Mapping[str, str]) -> bytes:
     """Encode the status with as many peers as fit. `silent` has the nodes whose heartbeats are missing."""
     listed_rows = {row.node_id: row for row in status.peers}  # these rows have data from heartbeats
-    others = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]
-    rows = tuple(listed_rows.get(row.node_id, row).model_copy(update={"alive": row.alive}) for row in others)
+    peer_rows = [row for row in build_node_rows(state, status.node_id, silent, status.versions) if not row.self]
+    rows = tuple(listed_rows.get(row.node_id, row).model_copy(update={"alive": row.alive}) for row in peer_rows)
     return encode_status(status.model_copy(update={"peers": rows}))

@@ -1,6 +1,6 @@
 """Maps classes that were renamed to the names under which a release has published them in the OpenAPI document.
 
-Generated clients name their types after them, so they never change.
+Generated clients name their types after the published names, so those never change.
 """
 
 PUBLISHED_NAMES = {

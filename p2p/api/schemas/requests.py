@@ -18,7 +18,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 NO_REASON = "no reason given"
 SIMS_MAX = 2000  # on the largest board such a search takes 90 MB and a minute
-SECONDS_MAX = 30.0  # other games on this node wait meanwhile
+SECONDS_MAX = 30.0  # longest search time, during which other games on this node have to wait
 DIGITS_MIN = 8  # a digest prefix has at least this many digits; shorter numbers are versions
 DEFAULT_REASON = "asked for over HTTP"
 
@@ -109,7 +109,7 @@ class RecordedPositionRef(StateRecord):
     """A position of a recorded game."""
 
     id: Annotated[str, Field(max_length=128)]
-    ply: Annotated[int, Field(ge=0, lt=1 << 20)]  # plies that are played already
+    ply: Annotated[int, Field(ge=0, lt=1 << 20)]  # how many plies were played before the position
 
 
 class NewGameRequest(StateRecord):

@@ -85,7 +85,7 @@ class JobLogResponse(StateRecord):
     lines: tuple[str, ...]
     next: int  # pass this as `from` to get the following lines
     ended: bool  # no more lines will come
-    node: str  # the node that has the log; another node has its own log, starting at byte 0
+    node: str  # the node that has the log; if it changes, a new log starts at byte 0
     note: Line = Field(default="", exclude_if=lambda note: not note)  # set if the lines come from a saved tail
 
 

@@ -1,4 +1,4 @@
-"""The response with the rollback history. It is apart from the others because the registry is slow to import."""
+"""The response with the rollback history. It has its own module because the registry is slow to import."""
 
 from managers.state.records.base import StateRecord
 from ringrift_core.registry import RollbackEvent

@@ -165,8 +165,8 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
         raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
     if mode is not ConsensusMode.ALONE:
-        with lock_and_plan_recovery(root) as member:
-            return member.state
+        with lock_and_plan_recovery(root) as recovery_plan:
+            return recovery_plan.state
     require_data_dir(settings)
 
     async def read() -> "ClusterState":

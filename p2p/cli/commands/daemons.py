@@ -48,7 +48,7 @@ def daemons(
 
     node = resolve_node_target(url, data_dir)
     if every or syncs or trains:
-        names: list[str] = []  # none means all
+        names: list[str] = []  # an empty list selects all daemons
         if syncs and not every:
             names += SYNC_DAEMONS
         if trains and not every:

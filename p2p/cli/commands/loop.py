@@ -85,8 +85,10 @@ def loop(
     else:
         from p2p.node.running import NodeRunOptions
 
-        limits = NodeRunOptions(minutes, champions)
-        raise typer.Exit(run_foreground_node(loaded, limits, plain=plain, as_json=as_json, prepare=compile_kernels))
+        run_options = NodeRunOptions(minutes, champions)
+        raise typer.Exit(
+            run_foreground_node(loaded, run_options, plain=plain, as_json=as_json, prepare=compile_kernels)
+        )
 
 
 # ---- settings ----
@@ -177,7 +179,8 @@ def run_foreground_node(
         with ExitStack() as stack:
             stack.enter_context(log_to_folder(logs, debug=settings.monitoring.debug, secrets=secrets))
             display = choose_display(stack, LOOP_RENDERER, JsonLinesDisplay if as_json else None, plain=plain)
-            gc.freeze()  # a full collection would stop the node for 0.1 s to scan modules, which stay anyway
+            # Keep loaded modules out of garbage collection: scanning them would stall the node for 0.1 s.
+            gc.freeze()
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
     except FolderInUseError:
         require_no_running_loop(settings)

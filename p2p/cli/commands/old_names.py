@@ -40,7 +40,7 @@ def old_names(
     matches = (
         DEPRECATED if name is None else tuple(row for row in table if contains_name_loosely(name, row.documented_name))
     )
-    if name is not None and not matches:  # a method, listed with its class
+    if name is not None and not matches:  # the name may be a method, which is listed under its class
         matches = tuple(row for row in table if contains_name_loosely(name, row.replacement))
     if not matches:
         raise InvalidArgumentError(

@@ -45,7 +45,8 @@ class ExperimentCliSession:
         self.client = ExperimentClient(lambda method, path, body: call_node(node, path, method, body))
 
     def start_experiment(self, request: ExperimentRequest, *, wait: bool) -> None:
-        """Upload the nets that are files here, start the experiment and print its plan."""
+        """Upload any nets that are local files, start the experiment and print its plan."""
+        # A temporary node gives the experiment its whole machine, unless the user has set a share.
         changes: dict[str, object] = {"share": 1.0} if self._is_temporary else {}
         changes |= request.model_dump(include={"share"}, exclude_unset=True)
 
@@ -132,15 +133,15 @@ def connect_or_start_node(
 ) -> Iterator[ExperimentCliSession]:
     """Open a session with the node that the options name, starting a temporary node in a stopped folder.
 
-    A temporary node runs trials only if `computes` is set, and uses a new folder only if `may_create` is.
+    A temporary node runs trials only if `computes` is set. It creates a new data folder only if `may_create` is set.
     """
     has_url = url is not None or any(copy_environment().get(name) for name in URL_VARIABLES)
     if data_dir is None and not has_url and NodeFolder(Path()).log.exists():
         data_dir = Path()
     node = resolve_node_target(url, data_dir)
 
-    may_run = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
-    is_temporary = may_run and not is_node_running(node.data_dir)
+    may_start_node = node.http is None and (may_create or NodeFolder(node.data_dir).log.exists())
+    is_temporary = may_start_node and not is_node_running(node.data_dir)
     with _run_temporary_node(node.data_dir, computes=computes) if is_temporary else nullcontext():
         yield ExperimentCliSession(node, as_json=as_json, is_temporary=is_temporary)
 
@@ -160,6 +161,7 @@ def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
             ready.set_result(None)
             await asyncio.shield(asyncio.wrap_future(stop))
 
+    # Treat SIGTERM like Ctrl-C, so that the node is stopped cleanly.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with ThreadPoolExecutor(1, "node") as pool:
         node_task = pool.submit(asyncio.run, run())

@@ -62,13 +62,13 @@ def doctor(
 
     peer_addresses = None if peers is None else parse_peers_option(peers)
     findings = run_checks(collect_facts(settings, sources, peer_addresses, copy_environment(), now_s))
-    failed = any(finding.severity is Severity.CRITICAL for finding in findings)
+    has_failed = any(finding.severity is Severity.CRITICAL for finding in findings)
     if as_json:
         rows = [result_to_dict(finding) for finding in findings]
-        typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not failed, "findings": rows}))
+        typer.echo(json.dumps({"form": JSON_FORMAT, "ok": not has_failed, "findings": rows}))
     else:
         typer.echo("\n".join(format_findings(findings)))
-    raise typer.Exit(FAILED if failed else 0)
+    raise typer.Exit(FAILED if has_failed else 0)
 
 
 def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str, size: str, as_json: bool) -> int:
@@ -137,7 +137,7 @@ def load_settings_or_defaults(
     except ConfigError as error:
         try:
             node = NodeSettings() if data_dir is None else NodeSettings(data_dir=data_dir)
-        except ValidationError:  # no node can work in the folder that would be examined
+        except ValidationError:  # the data folder itself is invalid, so there is nothing to check
             raise error from None
         return Settings(node=node), SettingsFacts(trouble=str(error))
     return loaded.settings, SettingsFacts(remarks=loaded.remarks)

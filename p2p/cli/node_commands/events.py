@@ -18,7 +18,7 @@ from p2p.cli.target_node import (
 )
 from p2p.transport.client.errors import NodeUnreachable
 
-PAGE = 200  # events in a response
+PAGE = 200  # most events that are requested at once
 PAUSE_S = 1.0  # pause before the next request when there was nothing new
 OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart
 

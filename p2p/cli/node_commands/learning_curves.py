@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from managers.report.learning.training_curves import LearningCurves
 
 EXPORT_DIGITS = 8  # length of the number that a repeated export adds to its file name
-# This many old exports are emptied, not deleted: TensorBoard without its data server stops at a deleted file.
+# This many old exports are emptied instead of deleted, because TensorBoard stops reading at a deleted file when it runs
+# without its data server.
 EMPTIED_FILES = 10
 
 
@@ -62,7 +63,10 @@ def curves(
 
 
 def export_tensorboard(logdir: Path, game: str, history: "LearningCurves") -> None:
-    """Replace a game's events. An open TensorBoard never rereads a file, but moves on to one that sorts later."""
+    """Write a game's TensorBoard events to a new file, and clear the earlier exports.
+
+    A running TensorBoard never rereads a file, but it does move on to a file whose name sorts later.
+    """
     from managers.report.learning.curve_export import encode_tensorboard, tensorboard_filename
     from ringrift_core.errors import StorageError
 
@@ -101,8 +105,8 @@ def _print_runs_table(history: "LearningCurves") -> None:
     losses = ("policy (validation)", "value (validation)")
     table = TerminalTable("run", "net", "size", "samples", "dollars", *losses, "vs bundled", "Elo")
     for run in history.runs:
-        figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3))
-        cells = (None if value is None else f"{value:.{digits}f}" for value, digits in figures)
+        values_and_digits = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3))
+        cells = (None if value is None else f"{value:.{digits}f}" for value, digits in values_and_digits)
         result = format_bundled_result(run.vs_bundled)
         elo = None if run.elo is None else format_elo(run.elo, None, run.elo_bound, run.elo_scale)
         table.add_row(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells, result, elo)

@@ -160,7 +160,7 @@ def rent_at_running_node(
     dry_run: bool,
     as_json: bool,
 ) -> None:
-    """Show the forecast, then send the plan and the budget to the node whose present `costs` are given."""
+    """Show the forecast, then send the plan and the budget to a running node. `costs` is its current report."""
     import uuid
 
     from p2p.cli.node_commands.rent_preview import preview_running_node, print_preview
@@ -176,8 +176,8 @@ def rent_at_running_node(
         body |= {"allow_dollars": dollars, "request_id": uuid.uuid4().hex}
     if body:
         costs = fetch_costs(target, "/admin/budget", "POST", body)
-        effective = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
-        warn_keep_awake(effective, "the node was already running, so this command does not prevent sleep")
+        effective_settings = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
+        warn_keep_awake(effective_settings, "the node was already running, so this command does not prevent sleep")
         typer.echo("note: the node keeps renting after this command; `ringrift-p2p rent --end-all` stops it", err=True)
     print_costs(costs, as_json=as_json)
 
@@ -318,7 +318,7 @@ def create_admin_token(path: Path) -> None:
 
 
 def destroy_all_via_node(target: NodeTarget) -> "CostReport":
-    """Have the renting node destroy all machines, and wait until it has proven that none is left."""
+    """Have the renting node destroy all machines, and wait until the providers confirm that none is left."""
     costs = fetch_costs(target, "/admin/budget", "POST", {"end_all": True})
     last_text = ""
     while not costs.nothing_left:

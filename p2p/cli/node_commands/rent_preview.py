@@ -1,4 +1,4 @@
-"""What `rent` finds out before it orders: the plan that will apply, the games, and everything that prevents renting.
+"""Previews a `rent` command: the plan that will apply, the games, and everything that prevents renting.
 
 The dry run and the real command print the same preview. Building it changes neither the cluster nor its folder.
 """
@@ -53,10 +53,11 @@ class RentPreview:
 
     loaded: LoadedSettings  # the settings that the command applies
     rental: RentalSettings  # the rental settings that will then be in force
-    games: tuple[str, ...]  # without paused ones
+    games: tuple[str, ...]  # the games that will be trained, without paused ones
     costs: CostReport
     blockers: tuple[str, ...]
-    is_new_budget: bool  # only a new --budget is refused when blocked; a restarted node must manage its machines
+    # Blockers stop the command only for a new --budget, because a restarted node must still manage its machines.
+    is_new_budget: bool
 
 
 def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None:
@@ -119,15 +120,16 @@ def preview_running_node(
     plan = costs.plan
     if dollars is not None:
         loaded = _drop_budget_setting(loaded)
-        known = {"plan": plan, "past_dollars": costs.dollars, "allowance": costs.allowance}
-        ledger = EMPTY_LEDGER.model_copy(update=known)
+        ledger_fields = {"plan": plan, "past_dollars": costs.dollars, "allowance": costs.allowance}
+        ledger = EMPTY_LEDGER.model_copy(update=ledger_fields)
         plan = plan_edits.grant_allowance(ledger, dollars, costs.providers or API_KEY_VARIABLES, now=0.0).plan
 
-    # The forecast sends this user's API keys to the providers' URLs, so those never come from another process.
+    # Apart from the plan, take only numeric settings from the node. The forecast sends this user's API keys to the
+    # providers' URLs, so those URLs must not come from another process.
     rental = loaded.settings.rental
-    values = {name: node_settings.get(f"rental.{name}") for name, _ in rental}
-    numbers = {name: value for name, value in values.items() if isinstance(value, int | float)}
-    rental = rental.model_copy(update={**numbers, **dict(plan), **rental.mentioned})
+    node_values = {name: node_settings.get(f"rental.{name}") for name, _ in rental}
+    numeric_values = {name: value for name, value in node_values.items() if isinstance(value, int | float)}
+    rental = rental.model_copy(update={**numeric_values, **dict(plan), **rental.mentioned})
     _print_plan_notes(loaded, rental.plan, dollars)
 
     blockers = list(_find_running_node_blockers(costs, rental, str(node_settings["node.node_id"])))
@@ -170,7 +172,7 @@ def preview_stopped_node(load: SettingsLoader, dollars: float | None, *, is_tria
     blockers = []
     try:
         ledger = read_ledger(folder.rental) or EMPTY_LEDGER
-    except StorageError as error:  # the node must still start, to end the machines
+    except StorageError as error:  # the node must still start, to destroy the machines
         blockers.append(f"the earlier spending is unknown ({error}); set a budget again while the node is running")
         ledger = EMPTY_LEDGER.model_copy(update={"start_budget": dollars})
 
@@ -205,7 +207,8 @@ def preview_stopped_node(load: SettingsLoader, dollars: float | None, *, is_tria
 def _choose_profile(loaded: LoadedSettings, load: SettingsLoader, state: ClusterState) -> LoadedSettings:
     """Use NEW_CLUSTER_PROFILE for a new cluster, unless the user has chosen a profile.
 
-    An existing cluster gets it only if that changes nothing. Its node then does not report the values as omitted.
+    An existing cluster gets the profile only if that changes no setting. The profile then keeps the node from reporting
+    that its settings omit those values.
     """
     if loaded.provenance["profile"] != DEFAULT:
         return loaded
@@ -220,7 +223,7 @@ def _choose_profile(loaded: LoadedSettings, load: SettingsLoader, state: Cluster
 
 
 def _predict_games(settings: Settings, state: ClusterState) -> tuple[str, ...]:
-    """List the active games after a start, at which local settings replace all but those of an admin."""
+    """List the games that will be active after the start. Local settings win, unless an admin has set the games."""
     origin = None if state.settings is None else state.settings.origins.get("games")
     prefer_local = origin is None or origin.source.is_from_node
     return _list_active_games(resolve_settings(settings, state, prefer_local=prefer_local))
@@ -234,8 +237,8 @@ def _find_join_blockers(settings: Settings, state: ClusterState, providers: Coll
     if len(contacts) > 1:  # machines can join through any voter
         addresses += [contact.address for contact in contacts if contact.address not in addresses]
 
-    apis = [settings.rental.provider_urls[provider] for provider in providers]
-    if not any(is_reachable_from_provider(address, apis) for address in addresses):
+    provider_urls = [settings.rental.provider_urls[provider] for provider in providers]
+    if not any(is_reachable_from_provider(address, provider_urls) for address in addresses):
         remedy = (
             f"open or forward port {port} to this machine, and pass its public address as --advertise HOST:PORT "
             "(node.advertise), or run the command on a server that has one"
@@ -277,7 +280,7 @@ def _drop_budget_setting(loaded: LoadedSettings) -> LoadedSettings:
 
 
 def _print_plan_notes(loaded: LoadedSettings, plan: RentalPlan, dollars: float | None) -> None:
-    """Print the remarks on the settings, and where the plan that will apply differs from theirs."""
+    """Print the remarks on the settings, and how the plan that will apply differs from the plan in the file."""
     for remark in loaded.remarks:
         typer.echo(f"note: {remark}", err=True)
     file_plan = loaded.settings.rental.plan
@@ -289,18 +292,18 @@ def _print_plan_notes(loaded: LoadedSettings, plan: RentalPlan, dollars: float |
             err=True,
         )
 
-    omitted = [name for name in plan_edits.find_plan_differences(plan, file_plan) if name not in conflicts]
-    values = plan_edits.describe_plan_values(plan, omitted)
-    if omitted and dollars is None:
+    omitted_names = [name for name in plan_edits.find_plan_differences(plan, file_plan) if name not in conflicts]
+    values = plan_edits.describe_plan_values(plan, omitted_names)
+    if omitted_names and dollars is None:
         typer.echo(f"note: keeping {values}, which the file does not mention", err=True)
-    elif omitted:
+    elif omitted_names:
         typer.echo(f"note: using {values}", err=True)
 
 
 def _find_missing_key(plan: RentalPlan, providers_with_key: Collection[str]) -> Iterator[str]:
-    planned = dict.fromkeys(request.provider for request in plan.machines)
-    if planned and planned.keys().isdisjoint(providers_with_key):
-        variables = " or ".join(API_KEY_VARIABLES[provider] for provider in planned)
+    planned_providers = dict.fromkeys(request.provider for request in plan.machines)
+    if planned_providers and planned_providers.keys().isdisjoint(providers_with_key):
+        variables = " or ".join(API_KEY_VARIABLES[provider] for provider in planned_providers)
         yield f"the node has no API key for these machines; start it with {variables} set"
 
 

@@ -1,4 +1,4 @@
-"""`ringrift-p2p rent --trial`: rents two machines only for the proof, and writes a report."""
+"""`ringrift-p2p rent --trial`: rents two machines to test that renting works, and writes a report."""
 
 import time
 import uuid
@@ -48,9 +48,9 @@ def run_trial(
         preview = preview_running_node(load(None), target, costs, dollars)
     if preview.costs.machines:
         preview = replace(preview, blockers=(*preview.blockers, TRIAL_WHILE_RENTING))
-    two_machines = preview.rental.model_copy(update={"max_nodes": min(PROOF_MACHINES, preview.rental.max_nodes)})
+    trial_rental = preview.rental.model_copy(update={"max_nodes": min(PROOF_MACHINES, preview.rental.max_nodes)})
     typer.echo("note: a trial ends after its last step, so the forecast is an upper limit", err=True)
-    print_preview(replace(preview, rental=two_machines), dry_run=dry_run, as_json=as_json)
+    print_preview(replace(preview, rental=trial_rental), dry_run=dry_run, as_json=as_json)
     if dry_run:
         return 0
 

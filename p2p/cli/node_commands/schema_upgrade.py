@@ -92,7 +92,8 @@ def _offline_upgrade_status(settings: "Settings") -> "UpgradeStatus":
     async def load() -> "UpgradeStatus":
         async with open_stopped_node_state(settings) as consensus:
             state = consensus.state
-        # The node with the log founded the cluster, so it is the first member. Any others follow it.
+        # The node that has the log founded the cluster, so it is the first member. The schemas of the others are
+        # unknown.
         members = enumerate(state.members)
         schema_by_node = {node: None if index else SCHEMA_NEWEST for index, node in members}
         return build_upgrade_status(state.schema_version, schema_by_node)

@@ -102,8 +102,8 @@ def _print_tokens(content: bytes, *, as_json: bool) -> None:
     rows = [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
     for row in rows:
         expiry = datetime.fromtimestamp(float(row.get("until", 0)), UTC)
-        use = ", opens the dashboard" if row.get("look") else ""
-        typer.echo(f"{one_line(str(row.get('node')))}{use}, until {expiry:%Y-%m-%d %H:%M} UTC")
+        purpose = ", opens the dashboard" if row.get("look") else ""
+        typer.echo(f"{one_line(str(row.get('node')))}{purpose}, until {expiry:%Y-%m-%d %H:%M} UTC")
         if token := row.get("token"):
             command = "" if row.get("look") else "ringrift-p2p tokens use "
             typer.echo(f"  {command}{one_line(str(token), TOKEN_CHARS_MAX)}")

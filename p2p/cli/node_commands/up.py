@@ -266,9 +266,9 @@ def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapp
     from managers.report.learning.champion_strength import describe_champions
     from managers.report.text_format import format_short_duration
 
-    wall = format_short_duration(result.seconds)
-    cpu = format_short_duration(cpu_s)
-    lines = [f"took {wall}, and {cpu} of CPU time across all processes"]
+    wall_time = format_short_duration(result.seconds)
+    cpu_time = format_short_duration(cpu_s)
+    lines = [f"took {wall_time}, and {cpu_time} of CPU time across all processes"]
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():

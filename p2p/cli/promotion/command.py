@@ -61,6 +61,7 @@ def promote_net(
         else:
             result = run_interruptible(promote(settings, request, line.show, http))
     typer.echo(result.model_dump_json() if as_json else format_result(result))
+
     if sync:
         summary = "nothing was distributed"
         if not dry and result.sha256 is not None:
@@ -87,12 +88,12 @@ def run_rollback_command(
 
 
 def _format_version(number: int | None, sha256: str | None) -> str:
-    """Name a net by its digest and, if it has one, its version number, which other nets may have too."""
+    """Name a net by its digest, and by its version if it has one. A version alone may be ambiguous."""
     digits = str(sha256)[:16]
     return digits if number is None else f"version {number} ({digits})"
 
 
 def run_promotion_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
-    """Evaluate and promote until a signal comes, or the running node that does so ends. Returns the exit code."""
+    """Evaluate and promote nets until interrupted, or watch a running node until it stops. Returns the exit code."""
     run_interruptible(run_or_watch_promotions(settings, interval_s, typer.echo, http))
     return 0

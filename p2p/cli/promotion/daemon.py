@@ -20,30 +20,30 @@ async def run_or_watch_promotions(
 ) -> None:
     """Evaluate and promote nets until the task is cancelled.
 
-    If a node is already running, it does that itself: then only print what it promotes, until it stops.
+    If a node is already running, it does this work itself. In that case, only print its results until it stops.
     """
-    node = await find_running_node(settings, http)
-    if node is None:
+    client = await find_running_node(settings, http)
+    if client is None:
         await _run_promotion_node(settings, interval_s, show_message)
     else:
-        await _watch_node_promotions(node, interval_s, show_message)
+        await _watch_node_promotions(client, interval_s, show_message)
 
 
 async def _watch_node_promotions(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
-    previous = await node.last_evaluation()
+    previous_result = await node.last_evaluation()
     show_message("a loop is running here and promotes nets that pass (promotion.auto_promote); watching it")
     while True:
         await asyncio.sleep(interval_s)
         try:
-            latest = await node.last_evaluation()
+            latest_result = await node.last_evaluation()
         except NodeNotRunningError:
             if not node.is_local:
                 raise
             show_message("the loop has stopped")
             return
-        if latest is not None and latest != previous:
-            show_message(format_result_summary(latest))
-        previous = latest
+        if latest_result is not None and latest_result != previous_result:
+            show_message(format_result_summary(latest_result))
+        previous_result = latest_result
 
 
 async def _run_promotion_node(settings: Settings, interval_s: float, show_message: ShowMessage) -> None:

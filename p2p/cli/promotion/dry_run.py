@@ -36,12 +36,13 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
         reason = f"{sha256[:16]} is already champion"
         return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
 
+    # Build the job spec as a node would, but run it in this process, in a scratch folder.
     job = build_dry_run_job(plan, sha256, settings.seed)
     folder = NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
-    work = folder.dry_run(job.id)
-    make_folder(work)
+    work_folder = folder.dry_run(job.id)
+    make_folder(work_folder)
 
     final_reports: list[JobMessage] = []
 
@@ -52,8 +53,8 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
             show_gauntlet_progress(show_message, report)
 
     candidate = Path(request.model_path).absolute()
-    run_gauntlet(spec.model_copy(update={"candidate": candidate, "work": work}), emit, lambda: False)
-    shutil.rmtree(work, ignore_errors=True)
+    run_gauntlet(spec.model_copy(update={"candidate": candidate, "work": work_folder}), emit, lambda: False)
+    shutil.rmtree(work_folder, ignore_errors=True)
 
     outcome = fit_to_schema(parse_outcome(job, final_reports[-1]), SCHEMA_NEWEST)
     assert isinstance(outcome, GauntletOutcome), "a gauntlet was played"
@@ -62,13 +63,13 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
 
 
 async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> DryRunGauntletPlan:
-    node = await find_running_node(settings, None)
-    if node is not None:
-        return await node.fetch_gauntlet_plan(request)
+    client = await find_running_node(settings, None)
+    if client is not None:
+        return await client.fetch_gauntlet_plan(request)
     state = await _load_stored_state(settings)
-    effective = resolve_settings(settings, state, prefer_local=True)
+    effective_settings = resolve_settings(settings, state, prefer_local=True)
     learner = state.learner(str(request.config_key))
-    return plan_gauntlet(learner, effective, request.gauntlet_games, state.common_search_version)
+    return plan_gauntlet(learner, effective_settings, request.gauntlet_games, state.common_search_version)
 
 
 async def _load_stored_state(settings: Settings) -> ClusterState:

@@ -44,9 +44,9 @@ async def promote(
     sha256 = await _add_net(settings, request, http)
     request = request.model_copy(update={"model_path": model_path_for_digest(sha256)})
 
-    node = await find_running_node(settings, http)
-    if node is not None:
-        return await node.promote(request, show_message)
+    client = await find_running_node(settings, http)
+    if client is not None:
+        return await client.promote(request, show_message)
     async with run_temporary_node(settings, REQUESTED_PROMOTIONS) as pipeline:
         pipeline.node.report_listeners.append(lambda _job, report: show_gauntlet_progress(show_message, report))
         return await pipeline.promotion.submit_and_wait(request)
@@ -54,9 +54,9 @@ async def promote(
 
 async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp | None = None) -> RollbackResult:
     """Make an earlier version champion again and block the present champion."""
-    node = await find_running_node(settings, http)
-    if node is not None:
-        return await node.roll_back(request)
+    client = await find_running_node(settings, http)
+    if client is not None:
+        return await client.roll_back(request)
     async with run_temporary_node(settings, REQUESTED_PROMOTIONS) as pipeline:
         return await pipeline.rollback.rollback_model(
             request.game, request.to_version, request.reason, request.to_sha256
@@ -67,11 +67,11 @@ async def wait_for_champion_install(
     settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None
 ) -> str:
     """Wait until all online nodes have installed a champion, or time is up. Returns a line that lists them."""
-    node = await find_running_node(settings, http)
-    if node is None:
+    client = await find_running_node(settings, http)
+    if client is None:
         return "no node is running here, so the net is only in this folder"
     try:
-        return await node.wait_until_installed(key, sha256, settings.promotion.distribution_timeout_seconds)
+        return await client.wait_until_installed(key, sha256, settings.promotion.distribution_timeout_seconds)
     except RequestError as refusal:
         if refusal.code != CONFLICT:
             raise

@@ -44,11 +44,11 @@ def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dr
 
 def find_rollback_game(cluster: ClusterLookup, board_type: str | None, num_players: int | None) -> ConfigKey:
     """Choose the game to roll back. If several with a champion fit, prefer the one that the cluster trains."""
-    champions = cluster.games_with_champion
+    games_with_champion = cluster.games_with_champion
     default = resolve_game(None, board_type, num_players)
-    if len(champions) > 1 and len(cluster.games) == 1:
+    if len(games_with_champion) > 1 and len(cluster.games) == 1:
         default = str(cluster.choose_game(None, board_type, num_players))
-    return choose_rollback_game(champions, board_type, num_players, ConfigKey.parse(default))
+    return choose_rollback_game(games_with_champion, board_type, num_players, ConfigKey.parse(default))
 
 
 def resolve_rollback_target(cluster: ClusterLookup, typed: str | None, key: ConfigKey) -> str | None:
@@ -69,7 +69,7 @@ def _locate_in_folder(cluster: ClusterLookup, path: Path, options: GameOptions) 
         net = cluster.find_net(str(path), str(cluster.choose_game(*options)) if any(options) else None)
     except UnknownNetError:
         if path.suffix or os.path.exists(path):
-            return path, default  # whoever reads the file says what is wrong with it
+            return path, default  # the code that reads the file reports what is wrong with it
         raise
     return cluster.fetch_file(net), ConfigKey.parse(net.game)
 

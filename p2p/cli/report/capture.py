@@ -26,8 +26,8 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.play import schemas as play
 
 ROWS_MAX = 1000  # rows per list, as the dashboard's views request them
-EVENTS_MAX = 8000  # events that are scanned; nodes keep some thousand
-STEPS_MAX = 200  # events that are neither outcomes nor problems
+EVENTS_MAX = 8000  # most events that are scanned; a node keeps a few thousand
+STEPS_MAX = 200  # most routine events that are recorded, as opposed to outcomes and problems
 NETS_MAX = 6  # nets per game whose gauntlet and ancestors are recorded
 GAMES_MAX = 24
 LIVE_MAX = 3

@@ -29,15 +29,14 @@ def build_report_page(at: float, responses: Mapping[str, bytes]) -> bytes:
 
     # The head gets the import map, and a policy that allows it by its digest.
     script_urls = {name: url for name, url in urls.items() if url.startswith("data:text/javascript")}
-    imports = json.dumps({"imports": script_urls})
-    digest = base64.b64encode(hashlib.sha256(imports.encode()).digest()).decode()
+    import_map = json.dumps({"imports": script_urls})
+    digest = base64.b64encode(hashlib.sha256(import_map.encode()).digest()).decode()
     policy = f'<meta http-equiv="Content-Security-Policy" content="{POLICY.format(digest)}">'
-    head = f'{HEAD}{REPORT_MARKER.decode()}\n{policy}\n<script type="importmap">{imports}</script>\n'
+    head = f'{HEAD}{REPORT_MARKER.decode()}\n{policy}\n<script type="importmap">{import_map}</script>\n'
 
-    # The body gets the responses, as one JSON object.
-    # drop the last comma
-    rows = b"".join(escape_json_for_html(route, content) for route, content in responses.items())[:-1]
-    record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), rows)
+    # The body gets the responses, as one JSON object. Each entry ends with a comma, and the last comma is dropped.
+    entries = b"".join(escape_json_for_html(route, content) for route, content in responses.items())[:-1]
+    record = b'{"at":%s,"answers":{%s}}' % (json.dumps(at).encode(), entries)
     script = b'<script type="application/json" id="record">%s</script>\n' % record
 
     page = PRELOAD.sub("", page)

@@ -61,7 +61,7 @@ class StoppedNodeResponder:
     def _build_response(self, path: str) -> BaseModel:
         parts = urlsplit(path)
         query = {name: values[0] for name, values in parse_qs(parts.query).items()}
-        games = {net.sha256: net.game for net in self.models}
+        game_by_digest = {net.sha256: net.game for net in self.models}
         match parts.path.strip("/").split("/"):
             case ["status"]:
                 return self.status
@@ -76,9 +76,9 @@ class StoppedNodeResponder:
             case ["models"]:
                 return ModelsResponse(models=self.models)
             case ["models", sha256, "lineage"]:
-                return LineageResponse(nets=trace_lineage(self.state, self.registry, games[sha256], sha256))
+                return LineageResponse(nets=trace_lineage(self.state, self.registry, game_by_digest[sha256], sha256))
             case ["models", sha256, "gate"]:
-                gate = gate_report_from_state(self.state, games[sha256], sha256)
+                gate = gate_report_from_state(self.state, game_by_digest[sha256], sha256)
                 if gate is not None:
                     return gate
             case ["jobs"]:
@@ -95,7 +95,7 @@ class StoppedNodeResponder:
 def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     """Read the folder of a node, or of the first node of a local cluster.
 
-    Raises RingriftError if none has worked there.
+    Raises RingriftError if no node has ever run there.
     """
     if (data_dir / FIRST_NODE).is_dir() and not NodeFolder(data_dir).log.exists():
         data_dir /= FIRST_NODE

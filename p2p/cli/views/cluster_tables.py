@@ -105,8 +105,8 @@ def render_members(
         if not node.alive or node.draining or node.unfit or any(gpu.trouble for gpu in node.gpu_devices)
     ]
     leaders = {name for name, row in usage.items() if row.role == "leader"}
-    names = leaders | {node.node_id for node in problem_nodes[:LISTED_MAX]}
-    listed_nodes = [node for node in nodes if node.voter or node.node_id in names]
+    listed_names = leaders | {node.node_id for node in problem_nodes[:LISTED_MAX]}
+    listed_nodes = [node for node in nodes if node.voter or node.node_id in listed_names]
     tables = (
         nodes_table(listed_nodes, usage) if listed_nodes else None,
         gpus_table(listed_nodes),

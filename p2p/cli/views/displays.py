@@ -23,7 +23,7 @@ from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
 from p2p.cli.views.status import StatusRenderFunctions, StatusT, format_activity_line
 
-WAITING_MAX = 256  # pieces of output in the queue
+WAITING_MAX = 256  # most pieces of output in the queue
 CLOSE_S = 2.0  # how long closing waits for the queued output
 
 
@@ -82,7 +82,7 @@ class PlainTextDisplay(Generic[StatusT]):
         self._summary: dict[Hashable, str] = {}
 
     def show_outcome(self, outcome: ActivityLine) -> None:
-        """Print an outcome, unless it is only a step."""
+        """Print an outcome, unless it is a routine step."""
         if outcome.weight != "step":
             self.show_message(format_activity_line(outcome))
 

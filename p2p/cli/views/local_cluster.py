@@ -37,7 +37,7 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
 NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
 STARTING = "starting the nodes"
-BUSY_MAX = 8  # jobs that are shown
+BUSY_MAX = 8  # most running jobs that are shown
 LIVENESS_LABELS = {
     "starts again": "restarting",
     "given up": "failed",
@@ -104,7 +104,7 @@ def describe_liveness(node: LocalNodeSnapshot) -> str:
 
 
 def _liveness_label(node: LocalNodeSnapshot) -> str:
-    """Reword `describe_liveness` for people. The JSON output keeps the values that programs know."""
+    """Reword the result of `describe_liveness` for people. The JSON output keeps the original values."""
     text = describe_liveness(node)
     return LIVENESS_LABELS.get(text, text)
 
@@ -112,8 +112,8 @@ def _liveness_label(node: LocalNodeSnapshot) -> str:
 def _render_header(view: LocalClusterSnapshot) -> Text:
     header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
     rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
-    aim = f", until there is {view.goal}" if view.goal else ""
-    header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{aim}", "dim")
+    goal_text = f", until there is {view.goal}" if view.goal else ""
+    header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{goal_text}", "dim")
     if view.ready:
         header.append(f"\n{view.ready}", "bold magenta")
     leader = view.leader_status

@@ -12,8 +12,8 @@ def format_result_summary(result: PromotionResult) -> str:
     rates = ", ".join(f"{rate:.1%} against {opponent}" for opponent, rate in result.win_rates.items())
     verdict = "promoted" if result.promoted else f"not promoted: {result.failure_reason}"
     if result.dry_run:
-        failed = f"dry run: would not be promoted: {result.failure_reason}"
-        verdict = "dry run: would be promoted" if result.passed else failed
+        failure_text = f"dry run: would not be promoted: {result.failure_reason}"
+        verdict = "dry run: would be promoted" if result.passed else failure_text
     return f"{result.game} {(result.sha256 or '')[:16]}: {verdict}" + (f" ({rates})" if rates else "")
 
 

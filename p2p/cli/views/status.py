@@ -25,7 +25,7 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 if TYPE_CHECKING:
     from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
 
-RECENT_MAX = 8  # outcomes that are shown
+RECENT_MAX = 8  # how many of the latest outcomes are shown
 JOBS_SHOWN_MAX = 20
 WAITS_SHOWN_MAX = 12
 ADVICE_SHOWN_MAX = 5
@@ -55,8 +55,8 @@ def render_status_body(status: NodeStatus) -> RenderableType:
     efficiency = status.gpu_efficiency
     if efficiency is not None:
         parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
-    learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
-    parts += [render_section("learning", learning), render_section("expected", format_next_milestones(status))]
+    pace_lines = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
+    parts += [render_section("learning", pace_lines), render_section("expected", format_next_milestones(status))]
     parts.append(render_section("waiting", format_wait_reasons(status)))
     if status.jobs:
         parts.append(_render_jobs_table(status))
@@ -73,7 +73,7 @@ def format_activity_line(outcome: ActivityLine) -> str:
 
 
 def summarize_game_configs(status: NodeStatus) -> dict[Hashable, str]:
-    """Summarise each configuration in one line, keyed by how far it has come."""
+    """Summarise each configuration in one line. Its key changes when the progress is worth a new line."""
     return {_summary_dedup_key(game): _summarize_game_config(game) for game in status.games}
 
 
@@ -182,11 +182,13 @@ def format_next_milestones(status: NodeStatus) -> list[str]:
 
 def format_wait_reasons(status: NodeStatus) -> list[str]:
     """Format a line for each piece of work that is waiting, with the reason."""
-    counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
+    game_count_texts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
     for wait in status.waits:
         # The leader counts only saved games, while the rest of the display includes those of running jobs.
-        reason = counts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
+        reason = (
+            game_count_texts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
+        )
         lines.append(f"{wait.game}: {wait.what}: {reason}")
     hidden_count = len(lines) - WAITS_SHOWN_MAX
     return lines[:WAITS_SHOWN_MAX] + ([f"and {hidden_count} more"] if hidden_count > 0 else [])

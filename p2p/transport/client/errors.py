@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
-# The whole message for an unknown path. Callers of all versions recognize another version by it, so it never changes.
+# The exact message for an unknown path. Callers detect a version mismatch by this text, so it must never change.
 NO_PATH = "there is no such path"
 NOT_YET_VALID = 9  # X509_V_ERR_CERT_NOT_YET_VALID
 HAS_EXPIRED = 10  # X509_V_ERR_CERT_HAS_EXPIRED
@@ -27,7 +27,7 @@ Details = tuple[str, ...] | Mapping[str, str | float]
 
 
 class NodeUnreachable(RingriftError):  # noqa: N818 - an expected condition, which callers handle
-    """No node responds at an address: nothing does, or another program; the message names the address."""
+    """Nothing responds at an address, or something other than a node does. The message names the address."""
 
 
 class NodeNotRunningError(NodeUnreachable):

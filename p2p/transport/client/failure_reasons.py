@@ -13,7 +13,7 @@ from p2p.transport.tls.https_required import CODE as TLS_THERE
 NO_TLS = "no_tls"  # the other node speaks plain HTTP, this one TLS
 NO_TRUST = "no_trust"  # the certificate of the other node is not trusted
 EXPIRED = "certificate_expired"  # the other node's certificate has expired, or that of an issuer
-TLS_ERROR_CODES = frozenset({TLS_THERE, NO_TLS, NO_TRUST, EXPIRED})  # error codes; these last until a person acts
+TLS_ERROR_CODES = frozenset({TLS_THERE, NO_TLS, NO_TRUST, EXPIRED})  # these errors persist until a user fixes them
 ADVICE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"
 
 

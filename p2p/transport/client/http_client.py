@@ -30,7 +30,8 @@ from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, un
 from ringrift_core.errors import InvariantError
 
 CONNECTIONS_MAX = 1024  # size of a pool; a leader has long calls open to hundreds of guests
-# Idle connections stay open this long: longer than an idle node's heartbeat gap, shorter than a node's own limit.
+# How long idle connections stay open: longer than an idle node's heartbeat interval, but shorter than the server's idle
+# timeout.
 KEEPALIVE_S = 17.0
 PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
@@ -170,7 +171,8 @@ class HttpClient:
             max_line_size=LINE_BYTES_MAX,
             max_field_size=LINE_BYTES_MAX,
             headers=HEADERS,
-            skip_auto_headers=("Accept", "Content-Type"),  # no node reads them, and an idle one sends a call a second
+            # Saves traffic: no node reads these headers, and even an idle node sends a call every second.
+            skip_auto_headers=("Accept", "Content-Type"),
         )
         return self
 

@@ -22,7 +22,7 @@ from p2p.transport.client.errors import NO_PATH, InvalidRequestError, NodeRefusa
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0  # time limit for a whole response
-SILENCE_S = 45.0  # longest pause in a download or a stream of events: three heartbeats
+SILENCE_S = 45.0  # longest pause in a download or an event stream; the time of three stream heartbeats
 LINE_BYTES_MAX = 1 << 20  # longest line in a stream of events
 MESSAGE_CHARS_MAX = 1000  # longer error messages are truncated
 UNKNOWN_FIELD = "Extra inputs are not permitted"  # pydantic's message, which nodes of every version pass on

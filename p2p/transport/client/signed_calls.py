@@ -18,8 +18,9 @@ addresses are tried again. An address gets calls only after the node has proven 
 Retries: after a connection is lost, only GET and HEAD requests are sent again. Every attempt is signed again, even
 when aiohttp repeats a request because the node had closed the idle connection.
 
-Circuit breaker: connection errors and timeouts count as failures, refusals do not. While a node's addresses wait for
-their proofs, calls fail without reaching it; they count once in UNPROVEN_S, because a node that starts needs a moment.
+Circuit breaker: connection errors and timeouts count as failures, refusals do not. Until a node has proven its identity
+at an address, calls fail without reaching it. These failures count only once every UNPROVEN_S, because a starting node
+needs a moment for its proof.
 
 Clocks: if a node refuses a call with `clock_off`, calls to it are timestamped by its clock from then on, if that
 differs by at most OFFSET_MAX_S. The clock of this machine is never changed.
@@ -55,9 +56,11 @@ RELAYED_S = 60.0  # how long a working relay is preferred to the node's own addr
 UNPROVEN_S = 3.0  # failures at unproven addresses count for the circuit breaker once in this time
 ERROR_BYTES_MAX = 64 << 10
 FRAMING_BYTES_MAX = 1 << 20  # how much a content encoding may add to a response
-# The smallest clock correction that is worth a retry. It is small because a node refuses calls dated before its start.
+# The smallest clock correction that is worth a retry. It is small because a node refuses any call whose timestamp is
+# earlier than the node's start.
 OFFSET_MIN_S = 0.01
-OFFSET_MAX_S = 900.0  # largest clock correction, so that a lying node gets no signature that is valid much later
+# The largest clock correction. It keeps a node that lies about its time from getting signatures for the far future.
+OFFSET_MAX_S = 900.0
 NODES_MAX = 1024  # clock offsets and addresses are remembered for this many nodes
 # These error codes mean that another node has the address now.
 WRONG_NODE_CODES = frozenset({"other_audience", "other_host", "other_cluster"})
@@ -267,7 +270,9 @@ class SignedClient:
                             address, target, headers=headers, bytes_max=bytes_max, pin=pin
                         )
                     except aiohttp.WSServerHandshakeError:
-                        await self._send_with_clock_retry(call)  # to learn the reason, and the node's clock
+                        # Repeat the call as a plain request, which reveals why it was refused and corrects the clock
+                        # offset.
+                        await self._send_with_clock_retry(call)
                         reasons.append(f"{address}: it did not open a WebSocket")
                     except (aiohttp.ClientError, OSError) as error:
                         reasons += _describe_connect_failure(address, error, reasons)
@@ -282,17 +287,17 @@ class SignedClient:
         Raises CallError, also from within the block. The outcome is recorded in the circuit breaker.
         """
         node = call.node
-        limit = asyncio.timeout(call.timeout_s)
+        call_timeout = asyncio.timeout(call.timeout_s)
         if not self._breaker.can_execute(node):
             reason = self._breaker.reason(node).removeprefix(f"{node}: ")
             text = f"it failed to respond several times and is temporarily skipped ({reason})"
             raise UnreachableError(node, text, self._error_codes.get(node, frozenset()))
 
         try:
-            async with limit, _releasing_connection(await self._send_with_clock_retry(call)) as response:
+            async with call_timeout, _releasing_connection(await self._send_with_clock_retry(call)) as response:
                 yield response
         except TimeoutError:
-            if not limit.expired():
+            if not call_timeout.expired():
                 raise
             self._record_failure(node, f"no complete response within {call.timeout_s:g} s")
             raise CallTimeoutError(node, f"no complete response within {call.timeout_s:g} s") from None
@@ -320,7 +325,7 @@ class SignedClient:
         return True
 
     async def _send_with_clock_retry(self, call: NodeRequest) -> aiohttp.ClientResponse:
-        """Send a call. If it is refused because of its date, send it once more, dated by the other node's clock."""
+        """Send a call. If its timestamp is refused, send it once more with a timestamp by the other node's clock."""
         try:
             return await self._try_addresses(call)
         except CallRefusedError as refused:
@@ -342,7 +347,7 @@ class SignedClient:
             text = f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server"
             raise CallRefusedError(node, refusal.status, refusal.code, text, refusal.details) from None
         if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_MIN_S:
-            return False  # the call was dated with this offset already
+            return False  # the refused call has already used this offset
         _put_lru(self._offsets, node, offset_s)
         return True
 

@@ -44,7 +44,8 @@ LARGE_BODY_BUFFER_BYTES = 1 << 18  # bytes read at once of a large body that is 
 FIELD_BYTES_MAX = 4096  # size limit of a header line; a signed envelope has at most 1,024 bytes
 HEADERS_MAX = 64
 LINGERING_S = 2.0  # how long a client may keep sending after its response is ready
-KEEPALIVE_FACTOR = 2  # aiohttp's idle timeout, as a multiple of ours; ours must come first, as only it is logged
+# aiohttp's idle timeout is this multiple of ours, so that ours, which is logged, expires first.
+KEEPALIVE_FACTOR = 2
 TLS_CLOSE_S = 86_400.0  # asyncio's limit for closing TLS; long, since a slow client may still be reading
 UNSENT_BYTES = 1 << 17  # most unsent bytes that the kernel buffers; with more, a slow client would look idle
 ACCEPT_PAUSE_S = 0.5  # the pause after an error, such as running out of file handles
@@ -329,7 +330,7 @@ class TimeoutProtocol(asyncio.BufferedProtocol):
             self._start_timeout("slow_headers", self._limits.headers_s)
 
     def _start_timeout(self, code: str, limit_s: float) -> None:
-        """Start a timeout, after which the connection ends. `code` is that of the refusal."""
+        """Start a timeout that closes the connection. `code` identifies the timer and is logged as the refusal."""
         loop = asyncio.get_running_loop()
         self._timers[code] = loop.call_later(limit_s, self._on_timeout, code, limit_s)
 

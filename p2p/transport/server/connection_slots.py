@@ -1,4 +1,4 @@
-"""ConnectionSlots: decides which connections of a port keep their slot when it is full. Pure.
+"""ConnectionSlots: decides which connections keep their slot when a port is full. It does no I/O.
 
 Every member of the cluster has reserved slots in each lane, which nobody else can take. A connection moves there with
 its first signed request. All other connections share the remaining slots.
@@ -38,7 +38,7 @@ class ConnectionSlot:
     busy: bool = False  # a request is being handled
     known: bool = False  # the latest request came from a caller with more than view-only access
     is_valid: Callable[[], bool] = always_valid  # whether the credential of the latest request is still valid
-    was_invalid: bool = False  # it was not valid at the latest check
+    was_invalid: bool = False  # the credential was invalid at the previous `find_revoked`
     member: tuple[str, Lane] | None = None  # the member and lane that own the slot; None if it is shared
 
 
@@ -49,7 +49,8 @@ class ConnectionSlots:
         """Create empty slots. `members` returns the size of the cluster."""
         self._limits = limits
         self._members = members
-        # by member, None for the shared slots; the connection whose latest request is the oldest comes first
+        # Slots by member and lane, with the key None for the shared slots. Each dict is an ordered set, in which the
+        # least recently used connection comes first.
         self._slots: defaultdict[tuple[str, Lane] | None, dict[ConnectionSlot, None]] = defaultdict(dict)
         self._sites: Counter[str] = Counter()  # shared slots only
 
@@ -62,12 +63,12 @@ class ConnectionSlots:
         Returns whether it got one, and the connection that must be closed for it, if any. The limits grow by one for
         each member, because all members connect to a new leader at the same time.
         """
-        shared = self._slots[None]
-        spare = self._members()
-        if self._sites[slot.site] >= self._limits.per_site + spare:
-            evicted = _choose_slot_to_evict(other for other in shared if other.site == slot.site)
-        elif len(shared) >= self._limits.total + spare:
-            evicted = _choose_slot_to_evict(shared)
+        shared_slots = self._slots[None]
+        extra_slots = self._members()
+        if self._sites[slot.site] >= self._limits.per_site + extra_slots:
+            evicted = _choose_slot_to_evict(other for other in shared_slots if other.site == slot.site)
+        elif len(shared_slots) >= self._limits.total + extra_slots:
+            evicted = _choose_slot_to_evict(shared_slots)
         else:
             self._add_slot(slot)
             return True, None

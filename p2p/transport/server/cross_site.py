@@ -1,4 +1,4 @@
-"""Reads the `Host` of a request, and detects requests that a page of another site makes a browser send. Pure.
+"""Parses the `Host` of a request, and detects requests that a page of another site makes a browser send.
 
 Such a page can send requests to this node, even through its own host name, pointed at this machine. It cannot
 forge the headers `Host`, `Origin` and `Sec-Fetch-Site`. Programs that are not browsers send no `Origin`.

@@ -22,7 +22,7 @@ Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{i
 LIMIT_MAX = 1000  # most rows in a response
 LIMIT_DEFAULT = 100
 DEPTH_MAX = 32  # the deepest allowed nesting of lists and objects
-# A string without an end matches up to the end of the text, so that each byte is scanned only once
+# Matches a JSON string or a bracket. An unterminated string matches to the end, so that each byte is scanned once.
 _TOKEN = re.compile(rb'"(?:[^"\\]|\\.)*+(?:"|\\?\Z)|[\[{]|[\]}]', re.DOTALL)
 
 
@@ -103,11 +103,11 @@ def is_nested_too_deep(content: bytes, depth_max: int) -> bool:
     """Return whether lists and objects are nested deeper than `depth_max`. Takes linear time for any content."""
     depth = 0
     for token in _TOKEN.finditer(content):
-        letter = token[0][:1]
-        if letter in b"[{":
+        first_byte = token[0][:1]
+        if first_byte in b"[{":
             depth += 1
             if depth > depth_max:
                 return True
-        elif letter in b"]}":
+        elif first_byte in b"]}":
             depth -= 1
     return False

@@ -35,7 +35,7 @@ class _ProxyProcess:
 
 
 class LocalProxyDetector:
-    """Checks each connection once, in a thread."""
+    """Detects whether a local connection belongs to a proxy, by reading /proc in a thread."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
@@ -83,8 +83,8 @@ def _find_running_proxies() -> tuple[_ProxyProcess, ...]:
     proxies = []
     with suppress(OSError):
         for pid in filter(str.isdigit, os.listdir(PROC)):
-            with suppress(OSError), open(f"{PROC}/{pid}/comm", "rb", buffering=0) as name:
-                if name.read(64).strip().decode(errors="replace") in PROGRAMS:
+            with suppress(OSError), open(f"{PROC}/{pid}/comm", "rb", buffering=0) as name_file:
+                if name_file.read(64).strip().decode(errors="replace") in PROGRAMS:
                     proxies.append(_ProxyProcess(int(pid), Path(PROC, pid).stat().st_uid))
     return tuple(proxies)
 
@@ -97,7 +97,8 @@ def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: i
     """
     proxy_fds = set[str]()
     hidden_uids = set[int]()
-    for proxy in proxies:  # before the table is read, so that a socket that is open there cannot be missed here
+    # List the proxies' sockets before reading the TCP table, so that any socket still open in the table is listed.
+    for proxy in proxies:
         try:
             proxy_fds.update(_list_process_fds(proxy.pid))
         except PermissionError:

@@ -37,7 +37,7 @@ class RelayAwareClientContext(SwappableTlsContext):
 
 
 class ReloadingTlsContexts:
-    """A server and a client context that follow their files.
+    """A server and a client TLS context that are reloaded when their files change.
 
     `server` presents the certificate. `client` trusts the CA file and the certificate's own file.
     """
@@ -78,9 +78,9 @@ class ReloadingTlsContexts:
         self._update_trust()
 
     def refusal_conditions(self, node: str) -> Iterator[Condition]:
-        """Yield a condition if peers accept the certificate in use at none of the published hosts."""
-        check = self._peer_check
-        refusals = [check.refusal(host) for host in self.published_hosts()] if check else []
+        """Yield a condition if peers would refuse the current certificate at every published host."""
+        peer_check = self._peer_check
+        refusals = [peer_check.refusal(host) for host in self.published_hosts()] if peer_check else []
         if refusals and all(refusals):
             yield Condition(
                 type=ConditionType.CERTIFICATE_INVALID,
@@ -170,7 +170,7 @@ def parse_leaf(certificates: Sequence[bytes], path: Path) -> x509.Certificate:
 def build_chain(leaf: x509.Certificate, candidates: Sequence[bytes]) -> list[x509.Certificate]:
     """Return a certificate and its issuers among `candidates`.
 
-    Of several editions of a CA, the longest-lived one counts.
+    If a CA has several certificates, the one that expires last is used.
     """
     chain = [leaf]
     while len(chain) < CHAIN_MAX and chain[-1].issuer != chain[-1].subject:
@@ -184,7 +184,8 @@ def build_chain(leaf: x509.Certificate, candidates: Sequence[bytes]) -> list[x50
 def _find_issuers(certificate: x509.Certificate, candidates: Sequence[bytes]) -> Iterator[x509.Certificate]:
     name = certificate.issuer.public_bytes()
     for der in candidates:
-        if name not in der:  # system bundles hold old roots about which the parser warns
+        # Skip unrelated certificates without parsing them, because the parser warns about old roots in system bundles.
+        if name not in der:
             continue
         try:
             issuer = x509.load_der_x509_certificate(der)

@@ -80,7 +80,7 @@ class SwappableTlsContext(ssl.SSLContext):
     current: ssl.SSLContext
 
     def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:  # noqa: ANN401 - passed on
-        """Start a connection of asyncio."""
+        """Start an asyncio connection with the current context."""
         return self._current_context().wrap_bio(*args, **kwargs)
 
     def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:  # noqa: ANN401 - passed on
@@ -97,7 +97,8 @@ class SwappableTlsContext(ssl.SSLContext):
 class RelayedCertVerifier:
     """Verifies nodes that have no address.
 
-    Their certificate must either name the node, or be the one that this node has too, as when all nodes share one.
+    Such a node's certificate must either name the node, or have the same names as this node's certificate, as it does
+    when all nodes share one.
     """
 
     def __init__(self, cert: Path | None = None) -> None:

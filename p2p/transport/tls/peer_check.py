@@ -12,7 +12,7 @@ ROUND_TRIPS = 3
 
 
 class PeerCheck:
-    """Checks the issuers, purpose and names of a certificate. Its dates have their own conditions."""
+    """Checks the issuers, purpose and names of a certificate. Its validity period is checked elsewhere."""
 
     def __init__(self, server: ssl.SSLContext, chain: Sequence[x509.Certificate]) -> None:
         """Create the check of a server context.
@@ -33,11 +33,11 @@ class PeerCheck:
         return self._refusals[host]
 
     def _handshake(self, host: str | None) -> str:
-        upstream = ssl.MemoryBIO()
-        downstream = ssl.MemoryBIO()
+        to_server = ssl.MemoryBIO()
+        to_client = ssl.MemoryBIO()
         try:
-            client = self._client_context(host).wrap_bio(downstream, upstream, server_hostname=host)
-            server = self._server.wrap_bio(upstream, downstream, server_side=True)
+            client = self._client_context(host).wrap_bio(to_client, to_server, server_hostname=host)
+            server = self._server.wrap_bio(to_server, to_client, server_side=True)
             for end in (client, server) * ROUND_TRIPS:
                 with suppress(ssl.SSLWantReadError):
                     end.do_handshake()
