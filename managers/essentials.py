@@ -1,7 +1,8 @@
 """The one list of what must survive, derived from the state (docs/formats/backup.md). Pure.
 
 Own nodes fetch these things and never delete them, and a backup that lacks one fails. Ratings, names and withdrawals
-are in the state itself. Costs are not, because guests read it; it only tells whether a ledger is recent enough.
+are in the state itself. Rental costs are in a separate ledger, because guests can read the state. The state only shows
+whether a ledger is recent enough.
 """
 
 from collections.abc import Collection
@@ -54,12 +55,13 @@ def is_ledger_complete(state: ClusterState, ledger: Ledger | None) -> bool:
     """Whether a ledger accounts for every machine that the cluster has ordered."""
     required_times = [] if state.last_rental_at is None else [state.last_rental_at]
     if lease := state.roles.get(RENTER):
+        # The ledger must not be much older than the last renewal of the renter's lease.
         required_times.append(lease.until - LEASE_S - LEDGER_LAG_S)
-        # Before schema 3, orders show only as guests.
+        # Before schema 3 there is no `last_rental_at`, so also check when rented guests were invited or joined.
         arrivals = {node: member.joined_at for node, member in state.members.items()}
         arrivals |= {node: invitation.created_at for node, invitation in state.invitations.items()}
-        listed = {rental.node_name for rental in ledger.rentals.values()} if ledger else set()
-        required_times += [at for node, at in arrivals.items() if state.is_rented(node) and node not in listed]
+        ledger_nodes = {rental.node_name for rental in ledger.rentals.values()} if ledger else set()
+        required_times += [at for node, at in arrivals.items() if state.is_rented(node) and node not in ledger_nodes]
     if not required_times:
         return True
     return ledger is not None and ledger.updated_at >= max(required_times)

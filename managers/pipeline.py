@@ -59,7 +59,9 @@ from ringrift_core.errors import RingriftError, StorageError
 
 PASS_S = 1.0  # time between two passes of a controller while the state does not change
 PASS_MIN_S = 0.05  # shortest time between two passes, however often the state changes
-WAKE_S_PER_MEMBER = 0.005  # spaces early passes in a large cluster, where each pass visits all members and jobs
+# State changes wake the controllers of a large cluster at most once in this time multiplied by the number of members,
+# because each pass visits all members and jobs.
+WAKE_S_PER_MEMBER = 0.005
 PROPOSALS_MAX = 128  # commands of a decision that the leader proposes at the same time
 IDLE_S = 5.0  # a node that has been idle for this long checks its disk only at this interval
 MEASURE_S = 4.0  # the machine is measured at this interval, once for each heartbeat
@@ -69,15 +71,15 @@ CHECK_S = 30.0  # canonical files are checked against the champions' digests at 
 MONITOR_S = 5.0  # the learning duties are updated at this interval, which visits all jobs
 CLEAN_S = 300.0  # job folders and unfinished files are cleaned up at this interval
 
-# A node's duty: the services that it runs on its own initiative
-REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION", "RATINGS"})  # only of nets that people submit
+# Values of `Pipeline.duty`: the optional services that a node runs. Services outside EVERYTHING always run.
+REQUESTED_PROMOTIONS = frozenset({"AUTO_PROMOTION", "RATINGS"})  # handle only nets that users submit
 EVALUATION = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK", "RATINGS"})
 EXPERIMENTS = frozenset({"EXPERIMENTS"})
 EVERYTHING = EVALUATION | EXPERIMENTS | {
     "QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FIRST_NETS", "DATA_COUNTER", "OWN_SELFPLAY", "DISTILLATION",
     "RIVAL_TRAINING",
 }  # fmt: skip
-QUEUED_BY = {  # without the service, jobs of the kind stay in the queue
+QUEUED_BY = {  # jobs of a kind are dispatched only if this service is part of the node's duty
     "selfplay": "QUEUE_POPULATOR", "training": "TRAINING_COORDINATOR", "canary": "SHADOW_TOURNAMENT",
     "rival": "RIVAL_TRAINING", "trial": "EXPERIMENTS", "rating": "RATINGS",
 }  # fmt: skip
@@ -97,7 +99,7 @@ class Pipeline:
         self.node = node
         self.files = files
         self.duty = duty
-        self.consensus = consensus  # documented, like `router` and `journal`
+        self.consensus = consensus  # part of the documented Python interface, like `router` and `journal`
         self.router = node.router
         self.journal = node.router.journal
         self.start_hooks: list[Tick] = []  # awaited before any service runs, if this node leads from the start
@@ -105,7 +107,8 @@ class Pipeline:
         self._was_member = False
         self._write_problem = ""  # why the latest decision could not be written
         self._worked_at = time.monotonic()  # when a job last ran here
-        self._installed_champions: object = None  # what the state said of champions when they were all installed
+        # The champions, blocked nets and rollbacks at the last installation without problems.
+        self._installed_champions: object = None
         # When each infrequent task last ran. Job folders are not cleaned at the start, when the state may lack jobs.
         self._done_at = {"job folders": time.monotonic()}
         self._weights: Mapping[str, float] = {}  # the curriculum weights that were last published
@@ -154,7 +157,7 @@ class Pipeline:
 
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
-        if self.consensus.leader_term is not None:  # leads already, as in a cluster of one: joins without waiting
+        if self.consensus.leader_term is not None:  # a node that already leads, as in a cluster of one, joins at once
             await self._join_and_claim_if_elected()
             for hook in self.start_hooks:
                 await hook()
@@ -342,12 +345,15 @@ class Pipeline:
         )
 
     def _bind_decider(self, select: Callable[[DeciderSet], Decide]) -> Decide:
+        """Return a `decide` function that looks up its decider on each call, so that it follows the settings."""
+
         def decide(state: ClusterState, now: float) -> Decision:
             return select(self.deciders)(state, now)
 
         return decide
 
     async def _run_controller(self, name: str, decide: Decide, *, in_thread: bool = False) -> None:
+        """Run one pass of a controller: if this node leads, decide and propose the resulting commands."""
         if not self.node.is_leader:
             self.node.status.waits.pop(name, None)
             return
@@ -398,14 +404,14 @@ class Pipeline:
 
     def _filter_dispatchable(self, state: ClusterState) -> ClusterState:
         """The state without the queued jobs that this node does not dispatch."""
-        disabled = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
+        disabled_kinds = {kind for kind, service in QUEUED_BY.items() if service not in self.duty}
         if self.duty <= EXPERIMENTS:
-            disabled.add("gauntlet")
-        if not disabled:
+            disabled_kinds.add("gauntlet")
+        if not disabled_kinds:
             return state
         active = {
             name: job for name, job in state.jobs.active.items()
-            if job.status is not JobStatus.QUEUED or job.kind not in disabled
+            if job.status is not JobStatus.QUEUED or job.kind not in disabled_kinds
         }  # fmt: skip
         jobs = state.jobs.model_copy(update={"active": active})
         return state.model_copy(update={"jobs": jobs})

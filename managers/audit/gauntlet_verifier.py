@@ -128,6 +128,7 @@ class GauntletVerifier:
 
         stem = job.outcome.result
         if stem not in self._faults:
+            # Only the newest gauntlet of each game and verdict waits for a check.
             key = job.game, job.outcome.verdict
             _, waiting_job = self._wanted.setdefault(key, (stem, job))
             if (waiting_job.ended_at or 0.0) < (job.ended_at or 0.0):
@@ -160,9 +161,8 @@ class GauntletVerifier:
         state = self._source.state
         guests = frozenset(self._withdrawn())
         refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
-        running_jobs = frozenset(
-            job.id for guest in guests for job in state.jobs.on(guest)
-        )  # these may still hand in matches
+        # Withdrawn guests may still submit matches, so the lists are rebuilt when their jobs end.
+        running_jobs = frozenset(job.id for guest in guests for job in state.jobs.on(guest))
         if (guests, refuted, running_jobs) == self._listed:
             return
 
@@ -296,6 +296,7 @@ def guest_played_blocks(state: ClusterState, gauntlet: Job) -> Iterator[BlockRan
 
 
 def _has_failed_an_ablation(job: Job) -> bool:
+    """Infer whether a first gauntlet failed an ablation: it did not pass, although all recorded matchups did."""
     assert isinstance(job.task, GauntletTask), "it is a gauntlet"
     assert isinstance(job.outcome, GauntletOutcome), "it has a verdict"
     has_passed_baselines = all(matchup.outcome == "passed" for matchup in job.outcome.rows)

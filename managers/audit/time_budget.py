@@ -3,7 +3,7 @@
 from managers.runtime.token_bucket import TokenBucket
 
 DUTY = 0.35  # average share of one core that verification may use
-BURST_S = 300.0
+BURST_S = 300.0  # most verification time that can be saved up
 SEARCH_S_MIN = 45.0
 SEARCH_S_MAX = 120.0
 

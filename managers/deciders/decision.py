@@ -15,7 +15,7 @@ from managers.state.reason_messages import describe_job_end_reason
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from ringrift_core.backoff import backoff_s
 
-PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure
+PAUSE_S = 60.0  # delay after a failed job before another of its kind is queued; doubles with each further failure
 PAUSE_MAX_S = 3600.0
 
 

@@ -6,7 +6,8 @@ from managers.state.records.members import LEADER
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import SyncStrategyName
 
-AUTO_MEMBERS_MAX = 12  # beyond this, ephemeral guests would flood their trainers with tiny shards
+# In a larger cluster, `auto` does not choose "ephemeral" for guests, which would flood trainers with tiny shards.
+AUTO_MEMBERS_MAX = 12
 
 
 def get_selected_strategy(settings: Settings, learner: Learner, sha256: str) -> SyncStrategyName:

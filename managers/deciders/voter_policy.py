@@ -16,8 +16,9 @@ from managers.state.records.members import LEADER, Member
 GROUP = 3  # voters of the smallest group that survives a loss
 GROUP_MAX = 5
 REPLACE_AFTER_S = 180.0  # another node takes a voter's place after this much silence
-# Heartbeats without a gap that make a node stable. Silence shows after 20 s (VOTER_SILENCE_MAX_S): where machines come
-# and go together, it is known by then which are gone, and a machine that fails soon after its start never votes.
+# A node is stable after this much time of uninterrupted heartbeats. Silence is noticed after 20 s
+# (VOTER_SILENCE_MAX_S), so machines that have vanished together are known by then, and one that fails soon after its
+# start never votes.
 STABLE_S = 60.0
 
 
@@ -25,9 +26,10 @@ class VoterPolicy:
     """Decides which nodes vote; only the leader uses it."""
 
     def __init__(self) -> None:
-        self.stable: Set[str] = frozenset()  # nodes that have been heard for STABLE_S, as of the latest decision
+        self.stable: Set[str] = frozenset()  # nodes that have been in contact for STABLE_S, as of the latest decision
         self._epoch = -1
-        self._heard_since: dict[tuple[str, int], float] = {}  # without a gap in this epoch, by node and session
+        # Since when each (node, session) has been in contact without a gap, in this epoch.
+        self._heard_since: dict[tuple[str, int], float] = {}
 
     def decide(self, state: ClusterState, now: float, silent_s: Mapping[str, float]) -> Decision:
         """Change the voters if that is due. `silent_s` maps nodes without heartbeats to the length of their silence."""
@@ -101,18 +103,24 @@ def describe_voter_shortage(state: ClusterState, silent_s: Mapping[str, float]) 
     parts = []
     members = state.members
     voters = state.voters
-    heard = [member.node for member in members.values() if is_eligible_voter(member) and member.node not in silent_s]
-    if max(len(heard), len(voters)) < GROUP:
-        parts.append(f"for {GROUP} nodes that can vote; reachable: {', '.join(heard) or 'nobody'}")
-    elif len(voters) < GROUP and _count_durable([members[node] for node in heard]) == 1:
+    reachable_nodes = [
+        member.node for member in members.values() if is_eligible_voter(member) and member.node not in silent_s
+    ]
+    if max(len(reachable_nodes), len(voters)) < GROUP:
+        parts.append(f"for {GROUP} nodes that can vote; reachable: {', '.join(reachable_nodes) or 'nobody'}")
+    elif len(voters) < GROUP and _count_durable([members[node] for node in reachable_nodes]) == 1:
         parts.append("for a second node that can vote and is not a spot instance")
 
-    spare = sorted(set(heard) - set(voters))
+    spare_nodes = sorted(set(reachable_nodes) - set(voters))
     for node in voters:
         silence_s = silent_s.get(node)
         if silence_s is None:
             continue
-        outlook = f"{spare[0]} takes its place after {REPLACE_AFTER_S:.0f} s" if spare else "no node can take its place"
+        outlook = (
+            f"{spare_nodes[0]} takes its place after {REPLACE_AFTER_S:.0f} s"
+            if spare_nodes
+            else "no node can take its place"
+        )
         parts.append(f"for {node}, silent for {silence_s:.0f} s: {outlook}")
     return "; ".join(parts)
 
@@ -138,6 +146,7 @@ def next_single_voter_change(voters: Set[str], wanted: Set[str], heard: Set[str]
     if missing and not ready:
         return voters
 
+    # In order of preference: remove a silent voter, add a reachable node, remove a reachable voter.
     changes: list[Set[str]] = [voters - {node} for node in extra if node not in heard]
     changes += [voters | {node} for node in ready]
     changes += [voters - {node} for node in extra if node in heard]
@@ -154,12 +163,12 @@ def is_safe_change(before: Set[str], after: Set[str], heard: Set[str]) -> bool:
 
 
 def has_majority(voters: Set[str], heard: Set[str]) -> bool:
-    """Whether more than half of the voters are heard."""
+    """Whether more than half of the voters are in contact (`heard`)."""
     return 2 * len(voters & heard) > len(voters)
 
 
 def is_eligible_voter(member: Member) -> bool:
-    """Whether a node can be made a voter while it is heard."""
+    """Whether a node can be made a voter, provided that it is in contact."""
     return bool(member.raft_address) and not member.draining and not member.is_guest
 
 

@@ -47,7 +47,8 @@ from ringrift_core.players.names import (
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.text_normalization import normalize_keyword
 
-# These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
+# Overrides that lift the loop's limits on the reuse and the age of samples. A trial's nets are never trained further,
+# and may have to learn from the old games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
 RUN_SETTINGS = (*Hyperparameters.model_fields, "size", "net_version", "steps", "batch_size", "ema_decay")
 TESTABLE = tuple(f"training.{name}" for name in RUN_SETTINGS if f"training.{name}" not in UNLIMITED)
@@ -109,7 +110,8 @@ def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedAr
     nets = list_known_nets(learner)
     typed_net, search = split_player(nets, typed)
     name = normalize_player_name(typed_net)
-    stand_in = name if name in BUILT_IN_PLAYERS else EXPERT  # the parser would split a name that has a colon
+    # Check the search options under a placeholder name, because the parser would split a name that has a colon.
+    stand_in = name if name in BUILT_IN_PLAYERS else EXPERT
     parsed_name, effort, _options = parse_player(stand_in + search)
     if parsed_name != stand_in:
         raise InvalidArgumentError(f"{typed!r} has an invalid search; use one such as {name}:64 or {name}:0.5s")
@@ -193,24 +195,24 @@ def _base_run_size(
 ) -> StepsAndBatch:
     """Take the base's steps and batch from the request, else from the settings, else from the loop's latest run."""
     training = settings.training
-    latest = StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
+    latest_run = StepsAndBatch(settings.training.bootstrap_steps or USUAL_STEPS, BATCH_MIN)
     for job in reversed(state.jobs.finished.values()) if parent else ():
         if job.task.kind == "training" and job.game == game and job.status is JobStatus.SUCCEEDED:
-            latest = StepsAndBatch(job.task.steps, job.task.batch)
+            latest_run = StepsAndBatch(job.task.steps, job.task.batch)
             break
-    configured = training.steps if parent and training.steps != "auto" else 0
-    batch = latest.batch if training.batch_size == "auto" else training.batch_size
-    return StepsAndBatch(request.steps or configured or latest.steps, batch)
+    configured_steps = training.steps if parent and training.steps != "auto" else 0
+    batch = latest_run.batch if training.batch_size == "auto" else training.batch_size
+    return StepsAndBatch(request.steps or configured_steps or latest_run.steps, batch)
 
 
 def _build_variant_training(
     values: Values, settings: Settings, learner: Learner, parent: NetRecord | None, base: StepsAndBatch
 ) -> TrainingTask:
     """The run that the loop would queue with a variant's values."""
-    changed = validate_cluster_values({**explicitly_set_values(settings), **values, **UNLIMITED})
-    training = changed.training
+    variant_settings = validate_cluster_values({**explicitly_set_values(settings), **values, **UNLIMITED})
+    training = variant_settings.training
     batch = base.batch if training.batch_size == "auto" else training.batch_size
-    if training.steps == "auto":  # the loop then fixes the samples, so a larger batch means fewer steps
+    if training.steps == "auto":  # the loop then keeps the number of samples fixed, so a larger batch means fewer steps
         steps = max(1, round(base.steps * base.batch / batch))
     else:
         steps = training.steps if "training.steps" in values else base.steps
@@ -222,9 +224,9 @@ def _build_variant_training(
         size = default_size if training.size == "auto" else training.size
     elif "training.size" in values and training.size != parent.arch:
         size = training.size
-        old = NetArch.parse(parent.arch)
-        new = NetArch.parse(training.size)
-        if new.blocks < old.blocks or new.channels < old.channels:
+        parent_arch = NetArch.parse(parent.arch)
+        variant_arch = NetArch.parse(training.size)
+        if variant_arch.blocks < parent_arch.blocks or variant_arch.channels < parent_arch.channels:
             raise InvalidArgumentError(
                 f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "
                 f"`{NO_PARENT}` to train all nets from random weights"
@@ -233,7 +235,7 @@ def _build_variant_training(
     try:
         # The warm-up of an imported parent would shrink the learning rates that the experiment compares.
         run = StepsAndBatch(steps, batch)
-        return TrainingCoordinator(changed).build_task(learner, parent, size, run, seed=0, warmup=False)
+        return TrainingCoordinator(variant_settings).build_task(learner, parent, size, run, seed=0, warmup=False)
     except RulesError:
         raise PreconditionError(
             f"{learner.total_data.games:,} games are too few for {steps:,} steps; choose fewer steps, or wait for "

@@ -28,6 +28,7 @@ def read_base_values(state: ClusterState, experiment: Experiment) -> dict[str, S
     if run.parent is not None:
         parent = state.learner(run.game).nets.get(run.parent)
         values["training.size"] = parent and parent.arch
+        # A run with a parent uses the configured learning rate times LATER_RATE.
         values["training.learning_rate"] = run.learning_rate / LATER_RATE
     return values
 
@@ -37,15 +38,16 @@ def find_changed_values(state: ClusterState, settings: Settings, experiment: Exp
     present = cluster_values(settings)
     changed = {}
     for key, base_value in read_base_values(state, experiment).items():
-        unchanged = [base_value]
+        equivalent_values = [base_value]
         if key in TUNED:
-            unchanged.append(_tuned_value_at(state, key, experiment.created_at, present[key]))
-        if present[key] not in unchanged:
+            equivalent_values.append(_tuned_value_at(state, key, experiment.created_at, present[key]))
+        if present[key] not in equivalent_values:
             changed[key] = present[key]
     return changed
 
 
 def _tuned_value_at(state: ClusterState, key: str, at: float, present: SettingValue) -> SettingValue:
+    """Return the value that a setting had at the time `at`, as far as the history of revisions shows."""
     history = state.settings.history if state.settings else ()
     for revision in history:
         if revision.at >= at and key in revision.before | revision.after:

@@ -75,6 +75,7 @@ class TrialCostModel:
         """Seconds for one training run."""
         cost = inference_multiplications(self.game, size)
         if self.speed is not None and self.speed.on_gpu == self.on_gpu:
+            # Scale the loop's measured speed to a run without helpers, and to this net's cost.
             loop_cost = inference_multiplications(self.game, self.loop_size)
             samples_per_s = self.speed.samples_per_s / self.speed.speedup * loop_cost / cost
         else:
@@ -150,7 +151,7 @@ def _plan_seeds_and_blocks(request: ExperimentRequest, players: int, fixed_s: fl
     if request.budget_s is None:
         return request.seeds or SEEDS, blocks
     planned_s = PLANNED_SHARE * request.budget_s
-    if request.games is None:  # few seeds cost more precision than few games, so games get half of the time at most
+    if request.games is None:  # seeds add more precision than games, so games get at most half of a trial's time
         blocks = min(blocks, ceil(fixed_s / block_s))
     seeds = request.seeds or min(TRIALS_MAX, max(SEEDS_MIN, int(planned_s / (fixed_s + blocks * block_s))))
     if request.games is None:

@@ -25,7 +25,8 @@ from ringrift_core.evaluation.matches.significance import (
 )
 from ringrift_core.game.config_key import ConfigKey
 
-# Someone who watches the interval and cancels when it looks good would name far more than 5 % false winners.
+# Running and cancelled experiments get no verdict. Stopping as soon as the confidence interval looks good would declare
+# far more than 5 % false winners.
 WITH_VERDICT = frozenset({ExperimentStatus.FINISHED, ExperimentStatus.FAILED})
 
 

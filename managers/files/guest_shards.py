@@ -78,6 +78,7 @@ class GuestShardLog:
     def _append_entry(
         self, game: str, stem: str, guest: str, shard_count: SelfplayCount, state_count: SelfplayCount
     ) -> None:
+        """Append a line with the guest's new totals, unless the shard already has one."""
         if (game, stem) in self._lines:
             return
         local_count = self._counts.get(game, {}).get(guest, SelfplayCount())

@@ -7,7 +7,7 @@ class MissingShards(StateRecord):
     """Shards that no living node holds, as far as this node knows what the others had."""
 
     game: str
-    nodes: tuple[str, ...]  # silent ones that held them last
+    nodes: tuple[str, ...]  # the silent nodes that last held these shards
     shards: int
     games: int
     rows: int
@@ -20,4 +20,4 @@ class PlannedDownload(StateRecord):
     game: str
     name: str  # its SHA-256, or the first digits
     size_bytes: int | None = None  # None: not known yet
-    nodes: tuple[str, ...]  # that have it, as far as is known
+    nodes: tuple[str, ...]  # the nodes that are known to have the file

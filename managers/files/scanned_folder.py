@@ -28,8 +28,9 @@ class ScannedFolder:
     never_change: bool = False  # valid files are not even checked again
     problem: str = ""  # why the folder, which exists, cannot be listed
     read_error: str = ""  # why one of its files cannot be read; each scan tries again
-    _changed: tuple[int, float] = (-1, 0.0)  # the time of the folder, and when a scan first saw it
-    _settled: bool = False  # the folder was listed SCAN_S after that, so any later change gives it a new time
+    _changed: tuple[int, float] = (-1, 0.0)  # the folder's mtime in nanoseconds, and when a scan first saw it
+    # The folder was listed at least SCAN_S after that, so any later change must give it a new mtime.
+    _settled: bool = False
     _found: dict[str, tuple[FileStamp, FileRef | None]] = field(default_factory=dict)  # by file name
 
     def __iter__(self) -> Iterator[tuple[str, FileRef]]:

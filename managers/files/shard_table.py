@@ -74,7 +74,8 @@ class ShardTable:
         self._delete_error = "", 0.0  # the latest deletion's error and monotonic time
         self.announced = frozenset[str]()  # names of own shards
         self.guests = GuestShardLog(folder.guest_games)
-        self.false_merges: set[str] = set()  # merged shards that lack games of shards that they name
+        # Merged shards that lack some games of the shards that they claim to replace.
+        self.false_merges: set[str] = set()
         self.rejected: dict[str, None] = {}  # digests of guests' shards that cannot be verified, the oldest first
         self.deleted_until: dict[str, int] = {}  # `at` of the newest shard that retention has deleted, by configuration
         self.missing: tuple[MissingShards, ...] = ()
@@ -126,7 +127,8 @@ class ShardTable:
         else:
             # This is the first count since the start, so only the index knows what was announced.
             self.mark_replicated(self._index.names_in(folder))
-            # Earlier releases list their announced shards there. They would trust an outdated list, but make a new one.
+            # Delete the list of announced shards that earlier releases use. After a downgrade they would trust an
+            # outdated list, but they rebuild a missing one.
             self._folder.announced.unlink(missing_ok=True)
 
         own_stems = {ref.stem for ref in refs if ref.own and ref.game == game}
@@ -153,7 +155,8 @@ class ShardTable:
         errors = list[Exception]()
         try:
             stems_in_use = self._shards_in_replay_windows() if refs else set()
-        except (UnreadableError, OSError) as error:  # any shard may be in that window
+        # An unreadable replay window may contain any shard, so delete nothing.
+        except (UnreadableError, OSError) as error:
             refs = []
             stems_in_use = set()
             errors = [error]
@@ -197,7 +200,7 @@ class ShardTable:
         if self._scanned_at is not None and now - self._scanned_at < SCAN_S and not at_once:
             return self._refs
 
-        folders = [*self._copied, *self._own.values()]  # the last wins: an own shard rather than a copy of it
+        folders = [*self._copied, *self._own.values()]  # own shards come last, so that they override fetched copies
         changed = [scanned.scan(now) for scanned in folders]
         if any(changed) or is_first:
             refs_by_digest = {ref.sha256: ref for scanned in folders for _, ref in scanned}

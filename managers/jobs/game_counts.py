@@ -89,9 +89,11 @@ class GameCountReporter:
 
         is_audited = self._may_count(self._node)
         learners = [state.learner(str(key)) for key in CONFIG_KEYS]  # the leader chooses what this node plays
-        is_alone = is_audited or len(state.members) <= 1  # its games wait for no copy
+        # Such a node's games count without being copied to another node.
+        is_alone = is_audited or len(state.members) <= 1
         decision = sum((self._decide_own_count(state, learner, is_alone=is_alone) for learner in learners), Decision())
 
+        # An own node also reports the games of guests that it has verified.
         min_pause_s = 0.0 if is_audited else GUEST_PAUSE_S
         if not state.is_known_guest(self._node):
             guest_updates = [update for learner in learners for update in self._guest_count_updates(state, learner)]
@@ -126,10 +128,13 @@ class GameCountReporter:
             self.error = f"{folder} is still being scanned"
             return Decision()
 
+        # Add the games that the index has lost to those that it has.
         total = shard_counts.total
         pending = shard_counts.pending
-        newest = 0.0 if total.newest_at is None else total.newest_at.timestamp()
-        indexed = SelfplayCount(games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest)
+        newest_at = 0.0 if total.newest_at is None else total.newest_at.timestamp()
+        indexed = SelfplayCount(
+            games=total.games, rows=total.samples, evaluations=total.evaluations, newest_at=newest_at
+        )
         count = _add_counts(indexed, self._unindexed.get(learner.game, SelfplayCount()))
         state_count = learner.data.get(node, SelfplayCount())
 

@@ -59,7 +59,7 @@ class RotatingJobLog:
     def _rotated_bytes(self) -> int:
         """Return the total size of all earlier files of this log, including those that were replaced."""
         with ExitStack() as stack:
-            return max((part.end for part in _open_segments(self._path, stack)), default=0)
+            return max((segment.end for segment in _open_segments(self._path, stack)), default=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,23 +79,23 @@ def read_log_page(path: Path, first: int, *, is_over: bool) -> LogPage | None:
     """
     try:
         with ExitStack() as stack:
-            parts = list(_open_segments(path, stack))
-            if not parts:
+            segments = list(_open_segments(path, stack))
+            if not segments:
                 return None
-            latest = parts[-1]
-            first = max(parts[0].begin, first if first <= latest.end else 0)
-            part = next((segment for segment in parts if first < segment.end), latest)
-            part.file.seek(first - part.begin)
-            content = part.file.read(PAGE_BYTES)
+            latest = segments[-1]
+            first = max(segments[0].begin, first if first <= latest.end else 0)
+            first_segment = next((segment for segment in segments if first < segment.end), latest)
+            first_segment.file.seek(first - first_segment.begin)
+            content = first_segment.file.read(PAGE_BYTES)
     except OSError as error:
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
 
-    ends_file = first + len(content) >= part.end
-    is_whole = ends_file and (is_over or part is not latest)
+    ends_file = first + len(content) >= first_segment.end
+    is_whole = ends_file and (is_over or first_segment is not latest)
     whole_lines = content if is_whole else content[: content.rfind(b"\n") + 1]
     if not whole_lines and len(content) == PAGE_BYTES:  # a line that is longer than a page
         whole_lines = content
-    return LogPage(_printable_lines(whole_lines), first + len(whole_lines), ends_file and part is latest)
+    return LogPage(_printable_lines(whole_lines), first + len(whole_lines), ends_file and first_segment is latest)
 
 
 def read_log_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_MAX) -> LogPage | None:
@@ -103,17 +103,17 @@ def read_log_tail(path: Path, bytes_max: int, line_chars_max: int = LINE_CHARS_M
     content = b""
     try:
         with ExitStack() as stack:
-            parts = list(_open_segments(path, stack))
-            for part in reversed(parts):
-                size = min(part.end - part.begin, bytes_max + 1 - len(content))
-                part.file.seek(part.end - part.begin - size)
-                content = part.file.read(size) + content
+            segments = list(_open_segments(path, stack))
+            for segment in reversed(segments):
+                size = min(segment.end - segment.begin, bytes_max + 1 - len(content))
+                segment.file.seek(segment.end - segment.begin - size)
+                content = segment.file.read(size) + content
     except OSError as error:
         raise StorageError(f"{path}: cannot be read ({error.strerror})") from error
 
     if len(content) > bytes_max:  # the first line is incomplete, and half a secret would not be masked
         content = content.partition(b"\n")[2] or content[-line_chars_max:].partition(b" ")[2]
-    return LogPage(_printable_lines(content, line_chars_max), parts[-1].end, is_end=True) if parts else None
+    return LogPage(_printable_lines(content, line_chars_max), segments[-1].end, is_end=True) if segments else None
 
 
 def prune_old_logs(folder: Path, logs_max: int) -> None:

@@ -203,15 +203,15 @@ class JobManager:
         """Remove the folders of ended jobs but for the latest ones. Blocks on the disk, so call it in a thread."""
         if not self._folder.jobs.exists():
             return ()
-        jobs = {path: path.name.partition(PROCESS_SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
-        ended = [
-            path for path, job in jobs.items()
+        job_ids = {path: path.name.partition(PROCESS_SEPARATOR)[0] for path in self._folder.jobs.iterdir()}
+        ended_folders = [
+            path for path, job in job_ids.items()
             if job not in state.jobs.active and job not in self._running and not job.startswith(LOCAL_JOB_PREFIX)
         ]  # fmt: skip
 
         order = {name: number for number, name in enumerate(state.jobs.finished)}
-        ended.sort(key=lambda path: order.get(jobs[path], -1))
-        removed = ended[: max(0, len(ended) - FOLDERS_KEPT)]
+        ended_folders.sort(key=lambda path: order.get(job_ids[path], -1))
+        removed = ended_folders[: max(0, len(ended_folders) - FOLDERS_KEPT)]
         for path in removed:
             shutil.rmtree(path, ignore_errors=True)
         return tuple(path.name for path in removed)
@@ -237,7 +237,8 @@ class JobManager:
             elif state.halt is not None:
                 self._request_stop(running, f"halted by {state.halt.by}", group)
             elif job.kind == "training" and running.trusted_network != self.host.trusted_network:
-                self._request_stop(running, "training.trusted_network has changed", group)  # its ports must follow
+                # The run must restart to listen on the new network.
+                self._request_stop(running, "training.trusted_network has changed", group)
             elif self.selfplay_pause_reason and job.kind == "selfplay":
                 self._request_stop(running, self.selfplay_pause_reason, group)
         if self._closing or state.halt is not None:
@@ -250,7 +251,7 @@ class JobManager:
                 task = group.create_task(self._run_job(name, inputs), name=name)
                 size = parent_net_size(job, state)
                 network = self.host.trusted_network
-                self._running[name] = ActiveJob(  # in a pause it is only released
+                self._running[name] = ActiveJob(  # during a pause, the task only requeues the job
                     job, cores, task, stop_reason=self.pause_reason, parent_size=size, trusted_network=network
                 )
 
@@ -309,7 +310,7 @@ class JobManager:
         """Run one attempt of a job: get its inputs, start it, follow its reports and propose how it ended."""
         running = self._running[name]
         job = running.job
-        # a new client name each time: a job that could not be released is begun again under the same fence
+        # Use a new client name each time, because a job that could not be requeued starts again under the same fence.
         proposer = self._proposer_of(f"jobs/{name}/{next(self._numbers)}")
         try:
             if running.stop_reason:
@@ -331,24 +332,24 @@ class JobManager:
                 await self._propose_failure(proposer, job, str(error), retry=False)
                 return
 
-            if running.stop_reason:  # while it was starting
+            if running.stop_reason:  # the stop was requested while the process was starting
                 await child.stop(self.stop_timeout_s)
             elif job.status is JobStatus.LEASED and job.kind != "helper":
                 await proposer.propose(MarkJobStarted(job=name, fence=job.fence))
 
             self._report_one_gpu_limit(job)
-            done = await self._read_reports(running, child, proposer)
+            done_report = await self._read_reports(running, child, proposer)
             job_exit = await child.wait()
             running.ended = True
             await self._requeue_if_ranks_failed(running, job_exit)
             self._release_job_gpus(running)
-            await self._propose_outcome(running, job_exit, done, proposer)
+            await self._propose_outcome(running, job_exit, done_report, proposer)
         finally:
             self._release_job_gpus(running)
             if running.stop_reason and job.id in self._running:
                 with suppress(RingriftError):  # the state refuses it if the job is no longer this node's
                     await proposer.propose_once(RequeueJob(job=job.id, fence=job.fence, reason=running.stop_reason))
-            if is_child_task(job.task):  # its weights are large, and it never resumes
+            if is_child_task(job.task):  # it never resumes, so delete its large weight files at once
                 await asyncio.to_thread(shutil.rmtree, self._folder.job(name), ignore_errors=True)
             self._running.pop(name, None)
 
@@ -475,7 +476,7 @@ class JobManager:
 
     async def _read_reports(self, running: ActiveJob, child: JobProcess, proposer: Proposer) -> JobMessage | None:
         """Handle the job's reports until its output ends, and return the last `done` report, if one came."""
-        done: JobMessage | None = None
+        done_report: JobMessage | None = None
         job = running.job
         started_at = time.monotonic()
         estimator = ProgressEstimator(effective_task(job.task))
@@ -498,7 +499,7 @@ class JobManager:
                 await child.stop(self.stop_timeout_s)
 
             if report.get("event") == "done":
-                done = report
+                done_report = report
             elif report.get("event") == "qualified" and not running.stop_reason:
                 await self._propose_qualifier_result(job, report, proposer)
             elif report.get("event") == "refused":
@@ -508,7 +509,7 @@ class JobManager:
             if is_starting and report.get("event") == "ready":
                 is_starting = False
                 await proposer.propose(MarkJobStarted(job=job.id, fence=job.fence))
-        return done
+        return done_report
 
     async def _propose_qualifier_result(self, job: Job, report: JobMessage, proposer: Proposer) -> None:
         """Propose the qualification match of a gauntlet, by which its candidate may become the current net."""

@@ -81,7 +81,11 @@ class LogTailStore:
             return [tail for key in keys if (tail := self._read(key)) is not None]
 
     def _evict_if_full(self, jobs: JobTable) -> None:
-        """Evict one file. Healthy jobs go first. A node in a crash loop displaces only its own failures."""
+        """Delete one file if the store is full.
+
+        Tails of unknown jobs, and of jobs that ended without a failure, go first. Then come those of the node with the
+        most files, so that a node in a crash loop displaces only its own.
+        """
         keys = self._list_keys()
         if len(keys) < self._files_max:
             return
@@ -115,4 +119,4 @@ class LogTailStore:
             return None
 
     def _path(self, key: LogTailKey) -> Path:
-        return (self._folder / "tail").with_name(f"{key.job}@{key.fence}@{key.node}.json")  # refuses a slash
+        return (self._folder / "tail").with_name(f"{key.job}@{key.fence}@{key.node}.json")  # raises if it has a slash

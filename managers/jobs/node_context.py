@@ -21,8 +21,11 @@ from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import GameRecordingSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
-PROCESSES_PER_GPU = 4  # how many a training run uses; selfplay that waits for the same GPU leaves them its cores
-LOCAL_JOB_PREFIX = "own-"  # jobs not in the state (NoQuorumSelfplay, LocalTrainingRunner), which remove their folders
+# Processes of a training run for each GPU; they use the cores of selfplay that is paused on that GPU.
+PROCESSES_PER_GPU = 4
+# Begins the names of jobs that are not in the state (NoQuorumSelfplay, LocalTrainingRunner); their owners remove their
+# folders.
+LOCAL_JOB_PREFIX = "own-"
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,32 +142,34 @@ class ProgressEstimator:
 
         # Progress is measured in cost, because games between two nets take longer.
         matchups = list(self._all_matchup_forecasts(task))
-        played = sum(matchup.played for matchup in matchups)
+        played_games = sum(matchup.played for matchup in matchups)
         played_cost = sum(matchup.played * matchup.cost_per_game for matchup in matchups)
-        least = sum(matchup.least * matchup.cost_per_game for matchup in matchups)
-        likely = sum(matchup.likely * matchup.cost_per_game for matchup in matchups)
-        most = sum(matchup.most * matchup.cost_per_game for matchup in matchups)
-        share = min(UNDECIDED_SHARE_MAX, played_cost / (played_cost + likely))
+        least_cost = sum(matchup.least * matchup.cost_per_game for matchup in matchups)
+        likely_cost = sum(matchup.likely * matchup.cost_per_game for matchup in matchups)
+        most_cost = sum(matchup.most * matchup.cost_per_game for matchup in matchups)
+        share = min(UNDECIDED_SHARE_MAX, played_cost / (played_cost + likely_cost))
 
         # The speed counts only the games of this attempt, since resumed games take no time.
-        if played <= self._resumed:
-            self._began = (spent_s, played, played_cost)
+        if played_games <= self._resumed:
+            self._began = (spent_s, played_games, played_cost)
         began_s, played_before, cost_before = self._began
         if spent_s <= began_s or played_cost <= cost_before:
             return ProgressMetrics(share=share, heuristic_share=heuristic_share)
         seconds_per_cost = (spent_s - began_s) / (played_cost - cost_before)
-        run = _estimate_run_time(spent_s, likely * seconds_per_cost, least * seconds_per_cost, most * seconds_per_cost)
-        per_s = _clamp_metric((played - played_before) / (spent_s - began_s))
+        run = _estimate_run_time(
+            spent_s, likely_cost * seconds_per_cost, least_cost * seconds_per_cost, most_cost * seconds_per_cost
+        )
+        per_s = _clamp_metric((played_games - played_before) / (spent_s - began_s))
         return ProgressMetrics(share=share, per_s=per_s, run=run, heuristic_share=heuristic_share)
 
     def _all_matchup_forecasts(self, task: GauntletTask) -> Iterator[MatchupLengthForecast]:
         """Yield forecasts for the qualification, the finished matchups, the current one and those still to come."""
-        begun = list(self._matchups.values())
+        started_matchups = list(self._matchups.values())
         yield MatchupLengthForecast.finished(OpponentRole.CHAMPION.value, self._qualified)
-        yield from (MatchupLengthForecast.finished(matchup.role, matchup.played) for matchup in begun[:-1])
-        yield from begun[-1:]
+        yield from (MatchupLengthForecast.finished(matchup.role, matchup.played) for matchup in started_matchups[:-1])
+        yield from started_matchups[-1:]
         roles = gauntlet_opponent_roles(has_champion=task.champion is not None, anchors=len(task.anchors))
-        yield from map(MatchupLengthForecast.not_started, roles[len(begun) :])
+        yield from map(MatchupLengthForecast.not_started, roles[len(started_matchups) :])
 
     def _update_rate(self, spent_s: float, count: float) -> float | None:
         """Record a count, and return its recent increase per second, or None if it has not risen."""

@@ -27,11 +27,11 @@ NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); ins
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
 POLL_S = 0.5  # interval between polls of the output
 QUERY_S = 30.0  # interval between queries to the controller about a job
-END_QUERY_S = 2.0  # that interval once the job is cancelled
+END_QUERY_S = 2.0  # replaces QUERY_S once the job is cancelled
 LAG_S = 150.0  # time for an ended job's files to appear; NFS clients cache for up to 60 s, on both machines
 KILL_LAG_S = 20.0  # time for Slurm and the files to agree about a job that was killed
 OUT_OF_MEMORY = "OUT_OF_MEMORY"
-KILLED = 128 + signal.SIGKILL  # exit code of a shell's command
+KILLED = 128 + signal.SIGKILL  # the exit code that a shell reports for a command killed by SIGKILL
 NOT_LAUNCHED = "launch failed requeued held"  # the reason of a pending job that nothing will start
 WAITING = frozenset({"PENDING", "CONFIGURING", "SUSPENDED", "STOPPED"})  # states in which a job cannot report activity
 RAN_TO_END = frozenset({"COMPLETED", "FAILED", ""})  # "": the controller has forgotten the job
@@ -144,21 +144,23 @@ def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
     while (code := job.files.forward_output()) is None:
         sleep(POLL_S)
         now = monotonic()
-        wants_end = bool(stops) and not is_cancelled
-        if wants_end or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
+        should_cancel = bool(stops) and not is_cancelled
+        if should_cancel or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
             queried_at = now
             job.files.touch_keepalive()
             try:
-                if wants_end:
+                if should_cancel:
                     job.cancel()
                     is_cancelled = True
                 state = job.state if ended_at is None else state
             except SlurmError as error:  # the controller may be down, while the job works on
                 print(error, file=sys.stderr, flush=True)  # noqa: T201
             if state in WAITING:
+                # Report activity for a job that Slurm is not running, so that it is not taken for hung.
                 beats += 1
                 print(json.dumps({"event": "alive", "beats": f"waits {beats}"}), flush=True)  # noqa: T201
 
+        # The job's files may appear later than Slurm reports its end, so wait for them before giving up.
         if state in ENDED:
             ended_at = ended_at or now
             lag_s = LAG_S if state in RAN_TO_END else KILL_LAG_S

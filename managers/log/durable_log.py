@@ -172,6 +172,7 @@ class DurableLog:
             if name.startswith(TEMP_PREFIX):
                 self._files.remove(name)
         if stored is None:
+            # The folder has no log yet, so start an empty one.
             self._last = 0
             self._snapshot = 0
             self._firsts = []
@@ -252,9 +253,10 @@ class DurableLog:
 
     def _delete_old_files(self, previous: int) -> None:
         """Delete files that neither the newest snapshot nor the previous one needs."""
-        logs = self._firsts
-        obsolete = {first for first, successor in pairwise(logs) if successor <= previous + 1}
-        self._firsts = [first for first in logs if first not in obsolete]
+        first_records = self._firsts
+        # A log file is obsolete if the previous snapshot covers all its records.
+        obsolete = {first for first, successor in pairwise(first_records) if successor <= previous + 1}
+        self._firsts = [first for first in first_records if first not in obsolete]
         with suppress(OSError):  # leftover files do no harm; the next compaction tries again
             names = self._files.names()
             for number in parse_file_numbers(names, SNAPSHOT):

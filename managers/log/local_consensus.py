@@ -223,11 +223,11 @@ class LocalConsensus(ConsensusBase[S, R], Consensus[S, R]):
             LOGGER.error("%s; the previous snapshot and its records were read instead", text)
 
         state = self._machine.initial() if recovered.snapshot is None else self._machine.load(recovered.snapshot)
-        first_read = len(recovered.records) - READ_BACK_MAX
+        first_notified_index = len(recovered.records) - READ_BACK_MAX
         for index, command in enumerate(recovered.records):
             before = state
             state, result = self._machine.apply(before, command)
-            if self._read_back is not None and index >= first_read:
+            if self._read_back is not None and index >= first_notified_index:
                 self._read_back(before, state, result)
         return state, recovered.number + len(recovered.records)
 

@@ -16,7 +16,8 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, Storag
 VERSION = 1  # format version of snapshots; a log file's version is the state schema that its reader must support
 LOG_MAGIC = b"RINGLOG\n"
 SNAPSHOT_MAGIC = b"RINGSNP\n"
-HEADER = struct.Struct("<8sI16sQ")  # magic, version, salt, number: first of a log, last of a snapshot
+# Magic, version, salt, and the number of a log file's first record or a snapshot's last.
+HEADER = struct.Struct("<8sI16sQ")
 FRAME_MAGIC = b"\xf1RRF"
 FRAME = struct.Struct("<4sIIQ8s")  # magic, records, payload bytes, number of the first record, payload checksum
 LENGTH = struct.Struct("<I")  # before each record of a payload
@@ -117,14 +118,14 @@ def decode_log(content: bytes, first: int, name: str) -> DecodedLogFile:
     salt, version = _decode_header(content, LOG_MAGIC, first, name)
     frames: list[LogFrame] = []
     number = first
-    at = HEADER_BYTES
-    while frame := _decode_frame(content, salt, at):
+    offset = HEADER_BYTES
+    while frame := _decode_frame(content, salt, offset):
         if frame.first != number:
             raise StorageError(f"{name}: record {number} is missing, found record {frame.first} instead; {REPAIR_HINT}")
         frames.append(frame)
         number = frame.last_number + 1
-        at = frame.end
-    frame_after_damage = next(_find_frame_headers(content, salt, at + 1), None)
+        offset = frame.end
+    frame_after_damage = next(_find_frame_headers(content, salt, offset + 1), None)
     return DecodedLogFile(first, salt, tuple(frames), frame_after_damage, version)
 
 
@@ -169,11 +170,11 @@ def _decode_frame(content: bytes, salt: bytes, at: int) -> LogFrame | None:
 
 def _find_frame_headers(content: bytes, salt: bytes, start: int) -> Iterator[int]:
     """Offsets of valid frame headers from `start` on. A frame is only written once all frames before it are durable."""
-    at = content.find(FRAME_MAGIC, start)
-    while at >= 0:
-        if _is_valid_header(content, salt, at):
-            yield at
-        at = content.find(FRAME_MAGIC, at + 1)
+    offset = content.find(FRAME_MAGIC, start)
+    while offset >= 0:
+        if _is_valid_header(content, salt, offset):
+            yield offset
+        offset = content.find(FRAME_MAGIC, offset + 1)
 
 
 def _is_valid_header(content: bytes, salt: bytes, at: int) -> bool:

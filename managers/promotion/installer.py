@@ -118,6 +118,8 @@ class ModelInstaller:
         production_net = self.registry.production(key)
         if reign is None:
             return
+
+        # Install the champion if another net is installed. `find` fails until the net has reached this node.
         if production_net is None or production_net.sha256 != reign.sha256:
             try:
                 version = self.registry.find(reign.sha256)

@@ -154,6 +154,8 @@ class ManualPromotion:
         Returns None if this leader does not know the request. It can then be submitted again.
         """
         self._drop_pre_election_tickets()
+
+        # Translate a ticket number into its position in the log. Any other number is taken as a position.
         position = self.log.latest_positions(self._epoch_start).get(number, number)
         logged_ticket = self.log.accepted.get(position)
         if logged_ticket is None:
@@ -230,7 +232,8 @@ class ManualPromotion:
             if self._needs_net_revalidation(ticket.request, net.sha256):
                 await self._importer.revalidate(net.sha256, ticket.request.config_key)
             async with self._lock:  # so that two requests for a net have one gauntlet
-                is_wanted = self._local_tickets.get(ticket.number) is ticket  # an election or a forced request drops it
+                # An election or a later forced request may have dropped this ticket meanwhile.
+                is_wanted = self._local_tickets.get(ticket.number) is ticket
                 reason = await self._propose_request(ticket.request, net) if is_wanted else ""
             if reason:
                 refusal = _refused_ticket(ticket, net.sha256, reason)
@@ -249,7 +252,7 @@ class ManualPromotion:
     def _needs_net_revalidation(self, request: PromotionRequest, sha256: str) -> bool:
         """Whether a known net would become champion without ever having played.
 
-        0.3.0 may have admitted it unchecked.
+        Such a net is validated again, because release 0.3.0 may have registered it without a check.
         """
         learner = self._consensus.state.learner(str(request.config_key))
         skips_gauntlet = request.force or self._controller.settings.promotion.skip_gauntlet

@@ -118,8 +118,8 @@ class ManualRollback:
         if not reason.strip():
             raise InvalidArgumentError("a manual rollback needs a reason")
         learner = self._learner(model_id)
-        numbers = await asyncio.to_thread(NetVersionResolver, learner, self._installer.registry)
-        target = numbers.resolve_digest(to_version, to_sha256)
+        versions = await asyncio.to_thread(NetVersionResolver, learner, self._installer.registry)
+        target = versions.resolve_digest(to_version, to_sha256)
         if refusal := _refusal_reason(learner, target):
             return RollbackResult(model_id=model_id, success=False, reason=reason, failure_reason=refusal)
 
@@ -130,9 +130,9 @@ class ManualRollback:
         return RollbackResult(
             model_id=model_id,
             success=response.accepted,
-            from_version=numbers.listed.get(payload.expected),
+            from_version=versions.listed.get(payload.expected),
             from_sha256=payload.expected,
-            to_version=numbers.listed.get(payload.to),
+            to_version=versions.listed.get(payload.to),
             to_sha256=payload.to,
             reason=reason,
             failure_reason=None if response.accepted else response.reason,

@@ -140,6 +140,10 @@ class NetImporter:
             await self.inputs.fetch_net(str(key), missing_digest, self._holders.get(missing_digest))
 
     async def _run_in_thread_locked(self, read: Callable[..., T], *arguments: object) -> T:
+        """Run one read at a time in a thread.
+
+        The lock is held until the thread ends, even if the caller is cancelled.
+        """
         await self._lock.acquire()
         reading = asyncio.get_running_loop().run_in_executor(None, read, *arguments)
         reading.add_done_callback(self._release_lock)

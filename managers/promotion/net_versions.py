@@ -43,8 +43,8 @@ class NetVersionResolver:
             matches = self._matching_nets(version)
         else:
             matches = {
-                net for net, generation in self.generations.items()
-                if net.startswith(prefix or "") and version in {None, generation, self.registered.get(net)}
+                sha256 for sha256, generation in self.generations.items()
+                if sha256.startswith(prefix or "") and version in {None, generation, self.registered.get(sha256)}
             }  # fmt: skip
 
         target = f"version {version}" if prefix is None else f"the digest {prefix[:DIGEST_DIGITS]}"
@@ -60,8 +60,8 @@ class NetVersionResolver:
 
     def _matching_nets(self, version: int) -> set[str]:
         """Return the nets that a user may mean by a number."""
-        registry_matches = {net for net, number in self.registered.items() if number == version}
-        generation_matches = {net for net, number in self.generations.items() if number == version}
+        registry_matches = {sha256 for sha256, number in self.registered.items() if number == version}
+        generation_matches = {sha256 for sha256, number in self.generations.items() if number == version}
         former_champions = generation_matches & self._former_champions()
 
         # The user may mean a registry number whose net is not here. Do not restore another net in its place.
@@ -93,9 +93,9 @@ class NetVersionResolver:
 
     def _ambiguity_error(self, problem: str, digests: set[str]) -> RulesError:
         choices = ", ".join(
-            f"{net[:DIGEST_DIGITS]} (generation {self.generations[net]}, "
-            f"registry number {self.registered.get(net, 'none')})"
-            for net in sorted(digests)
+            f"{sha256[:DIGEST_DIGITS]} (generation {self.generations[sha256]}, "
+            f"registry number {self.registered.get(sha256, 'none')})"
+            for sha256 in sorted(digests)
         )
         return InvalidArgumentError(
             f"{problem}; choose one by its digest (--to-version DIGEST, or to_sha256): {choices}"

@@ -60,13 +60,14 @@ class PromotionResult(StateRecord):
     failure_reason: Text | None = None
     remark: Text = ""
     win_rates: dict[str, tasks.Share] = Field(default_factory=dict)  # by opponent
-    met: tuple[tasks.OpponentResult, ...] = ()
+    met: tuple[tasks.OpponentResult, ...] = ()  # the result against each opponent
     gauntlet: Stem | None = None  # the stored result
     elo: Elo | None = None
     elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # half the width of the 95 % interval
     elo_bound: EloBound | None = field_added_in_schema(3, None)
     vs_bundled: BundledNetResult | None = field_added_in_schema(3, None)  # None: any `elo` is of the old scale
-    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())  # what a first net plays after `met`
+    # The further matchups of a candidate for the first champion.
+    ablations: tuple[tasks.AblationResult, ...] = field_added_in_schema(3, ())
 
     @property
     def succeeded(self) -> bool:

@@ -7,7 +7,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.records.learners import Learner
 from ringrift_core.play.schemas import PlayerRating
 
-RECENT_REIGNS = 8  # per game: a canonical file holds a former champion until the new net has arrived
+# Champions per game whose ratings are listed, since a canonical file holds a former one until the new net arrives.
+RECENT_REIGNS = 8
 
 
 def build_player_rating(learner: Learner, sha256: str) -> PlayerRating:

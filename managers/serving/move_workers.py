@@ -140,9 +140,13 @@ class MoveWorkerPool:
                     await self.wait_until_ready()
             except TimeoutError:
                 raise StorageError("the game engine is still starting; try again in a minute") from None
-            usual = self._ready[game % len(self._ready)]
-            idlest = min(self._ready, key=lambda worker: len(worker.pending))
-            yield usual if len(usual.pending) <= UNEVEN_MAX * len(idlest.pending) else idlest
+            preferred_worker = self._ready[game % len(self._ready)]
+            idlest_worker = min(self._ready, key=lambda worker: len(worker.pending))
+            yield (
+                preferred_worker
+                if len(preferred_worker.pending) <= UNEVEN_MAX * len(idlest_worker.pending)
+                else idlest_worker
+            )
         finally:
             self.open_requests -= 1
 
@@ -191,6 +195,7 @@ class MoveWorkerPool:
     async def _dispatch_responses(self, worker: _Worker) -> None:
         """Handle the responses of a worker until it is idle. Raises StorageError if it fails."""
         try:
+            # The first response signals that the worker is ready.
             async with asyncio.timeout(START_S):
                 await _read_response(worker.process.reader, await worker.process.reader.readline())
             self._ready.append(worker)

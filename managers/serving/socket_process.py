@@ -71,7 +71,9 @@ def _spawn(
             stdin=connection.fileno(),
             stdout=connection.fileno(),
             stderr=None if log is None else stack.enter_context(log.open("wb")),
-            process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
+            # A new group but not a new session, in which nice would have no effect
+            # (ringrift_core/system/cpu_priority.py).
+            process_group=0,
         )
 
 

@@ -108,13 +108,15 @@ class ClusterState(StateRecord):
     former_members: dict[str, NodeTrustOrigin] = field_added_in_schema(2, {})
     # Guests from schema 1 that count as rented, but may have been invited.
     unconfirmed_rentals: tuple[Name, ...] = field_added_in_schema(2, ())
-    experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # oldest first
+    experiments: dict[int, Experiment] = field_added_in_schema(2, {})  # by number, oldest first
     withdrawals: dict[str, WithdrawalRecord] = field_added_in_schema(3, {})  # by guest
-    # When a machine was last ordered; a ledger from before then is incomplete.
+    # When the cluster last rented a machine. A rental ledger that was written before then is incomplete.
     last_rental_at: Time | None = field_added_in_schema(LAST_RENTAL_SCHEMA, None)
-    # Games that rented machines do not play, because they have stopped gaining. Other machines still play them.
+    # Configurations that rented machines do not play, because their Elo has stopped rising. Other machines still play
+    # them.
     rental_paused_games: tuple[Game, ...] = field_added_in_schema(3, ())
-    # These two fields are private to schema1/ and are never written.
+    # Tokens in their schema 1 encoding, each with its position in the table of members or roles. Only schema1/ uses
+    # these two fields, and they are never written.
     schema1_members: dict[str, tuple[int, Member]] = field_added_in_schema(2, {})
     schema1_roles: dict[str, tuple[int, RoleLease]] = field_added_in_schema(2, {})
 
@@ -150,8 +152,8 @@ class ClusterState(StateRecord):
 
     def guest_origins(self, game: str) -> set[NodeTrustOrigin]:
         """The origins of all present guests, and of former ones that have played a configuration."""
-        former = (self.former_members.get(node, NodeTrustOrigin.OWN) for node in self.learner(game).data)
-        return {*(member.origin for member in self.members.values()), *former} - {NodeTrustOrigin.OWN}
+        former_origins = (self.former_members.get(node, NodeTrustOrigin.OWN) for node in self.learner(game).data)
+        return {*(member.origin for member in self.members.values()), *former_origins} - {NodeTrustOrigin.OWN}
 
     @property
     def member_and_token_count(self) -> int:

@@ -318,7 +318,7 @@ class QueueGauntlet(StateRecord):
     game: Game
     candidate: Digest
     seed: Annotated[int, Field(ge=0, lt=1 << 62)]
-    form: GauntletOptions
+    form: GauntletOptions  # the gate's game counts and required win rates
 
 
 class AddNet(StateRecord):

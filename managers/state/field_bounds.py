@@ -30,7 +30,7 @@ BOUNDS: Mapping[str, float] = {
     "cpu_percent": 1e6,
     "busy_percent": 1e6,
     "celsius": 1000,
-    "ringrift": 200,  # versions
+    "ringrift": 200,  # length of a version string, like the next two
     "python": 200,
     "rules": 200,
     # numbers that only grow
@@ -43,7 +43,7 @@ BOUNDS: Mapping[str, float] = {
     # times
     "newest_at": 1e11,
     "wall": 1e11,
-    # what a node has ever made, and what jobs make
+    # a node's lifetime totals, and the results of jobs
     "games": 1e11,
     "rows": 1e13,
     "evaluations": 1e17,
@@ -65,8 +65,8 @@ BOUNDS: Mapping[str, float] = {
     "diverged": 8,
     "diverged[]": 8,
     "QualifyCandidate.games": 2e6,
-    "CanaryOutcome.blocks": 4,  # opponents
-    "CanaryBlocks.wins": 5000,  # blocks
+    "CanaryOutcome.blocks": 4,  # one entry per opponent
+    "CanaryBlocks.wins": 5000,  # one entry per block
 }
 BOUNDED_BY = {"wins": "games"}  # fields that another number of their record bounds
 
@@ -96,7 +96,7 @@ def sum_plausible_counts(values: Iterable[int], name: str) -> int:
 
 @cache
 def _bounded_fields(kind: type[BaseModel]) -> tuple[tuple[str, str], ...]:
-    """The fields of a kind of record that have a bound, or contain records with some, and their names in BOUNDS."""
+    """List a record type's fields that are bounded or contain bounded records, each with its key in BOUNDS."""
     fields = []
     for name, field in kind.model_fields.items():
         key = f"{kind.__name__}.{name}" if f"{kind.__name__}.{name}" in BOUNDS else name
@@ -113,7 +113,7 @@ def _nested_record_types(annotation: object) -> Iterator[type[BaseModel]]:
 
 
 def _describe_violation(value: object, key: str) -> str:
-    """The text that follows a field's name in `describe_out_of_bounds`; `key` is the field's name in BOUNDS."""
+    """Describe how a value exceeds the bound named `key`, as text to follow its field's name; "" if it does not."""
     bound = BOUNDS.get(key, math.inf)
     if isinstance(value, int | float):
         return "" if -bound <= value <= bound else f" is beyond {bound:,.0f}"

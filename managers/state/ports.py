@@ -170,7 +170,7 @@ class LeftoverJob:
     name: str
     fence: int
     pids: tuple[int, ...]
-    ended: bool  # False: they could not be ended
+    ended: bool  # False if the processes could not be stopped
 
 
 class JobProcess(Protocol):

@@ -13,12 +13,12 @@ def exclude_guest_games(learner: Learner, guests: Collection[str]) -> Learner:
 
 
 def leave_one_guest_out(learner: Learner, is_guest: Callable[[str], bool]) -> Iterator[tuple[str | None, Learner]]:
-    """Yield each guest that played canary games, with a learner that has only the games of all other known players.
+    """Yield each guest that played canary games, with a learner that has only the games of all other known nodes.
 
-    If no guest is known to have played, yield None with the games of all known players.
+    If no guest is known to have played, yield None with the games of all known nodes.
     """
-    players = {games.node for games in learner.job_games if games.node is not None}
-    guests: list[str | None] = [*sorted(filter(is_guest, players))]
+    nodes = {games.node for games in learner.job_games if games.node is not None}
+    guests: list[str | None] = [*sorted(filter(is_guest, nodes))]
     for guest in guests or [None]:
         yield guest, _drop_games(learner, {guest, None})
 

@@ -102,7 +102,7 @@ class _GuestAuditHistory:
     due_at: float
     checked_at: float  # when the guest's games were last checked, or it last had no selfplay
     screened_until: float = 0.0
-    rows: int = 0
+    rows: int = 0  # samples that screenings have compared
     chart: CusumChart = field(default_factory=CusumChart)
     coverage: LowCoverageDetector = field(default_factory=LowCoverageDetector)
     alarm: _UnconfirmedAuditAlarm | None = None
@@ -116,13 +116,13 @@ class AuditSchedule:
         self._rng = rng
         self._guests: dict[str, _GuestAuditHistory] = {}
         self._running: dict[str, AuditAssignment] = {}  # by guest
-        self._rests_until: dict[str, float] = {}  # by own node
+        self._rests_until: dict[str, float] = {}  # when each own node may audit again, so that it stays within OWN_DUTY
 
     def start_due_audits(
         self, state: ClusterState, alive: Set[str], audited: Set[str], now: float
     ) -> list[AuditAssignment]:
         """Return the audits to start now; `audited` are the audited guests that are alive and not withdrawn."""
-        playing = _selfplay_configs_by_node(state)
+        games_by_node = _selfplay_configs_by_node(state)
         self._guests = {guest: history for guest, history in self._guests.items() if guest in state.members}
 
         # Find the guests that are due. Those with an open alarm come first.
@@ -131,7 +131,7 @@ class AuditSchedule:
             if guest not in self._guests:
                 self._guests[guest] = _GuestAuditHistory(now + self._rng.uniform(0, INTERVAL_S), now)
         for guest, history in self._guests.items():
-            if guest not in audited or (guest not in playing and history.alarm is None):
+            if guest not in audited or (guest not in games_by_node and history.alarm is None):
                 history.checked_at = now
             elif history.due_at <= now and guest not in self._running:
                 due.append((guest, history))
@@ -145,13 +145,16 @@ class AuditSchedule:
         self._rng.shuffle(peers)
         peers.sort(key=lambda node: not members[node].gpus)
 
+        # Give each due guest an auditor that is not busy.
         busy = {audit.auditor for audit in self._running.values()}
         started = list[AuditAssignment]()
         for guest, history in due[: RUNNING_MAX - len(self._running)]:
             auditors = [node for node in self._eligible_auditors(guest, peers, own_nodes, now) if node not in busy]
             if auditors:
-                games = playing.get(guest, set())  # a node that plays the same game has the net already
-                auditor = next((node for node in auditors if not games.isdisjoint(playing.get(node, ()))), auditors[0])
+                games = games_by_node.get(guest, set())  # a node that plays the same game has the net already
+                auditor = next(
+                    (node for node in auditors if not games.isdisjoint(games_by_node.get(node, ()))), auditors[0]
+                )
                 busy.add(auditor)
                 request = _build_request(guest, history, now)
                 self._running[guest] = AuditAssignment(auditor, request, now, auditor in own_nodes)
@@ -184,6 +187,7 @@ class AuditSchedule:
                 history.alarm = _UnconfirmedAuditAlarm(now, result.shard)
                 history.due_at = now
         elif fault := result.invalid or CheatingTest().find_violation(result.compared):
+            # This was a confirmation, and it has found a fault too.
             history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now
             if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:

@@ -33,6 +33,7 @@ def rank_nodes_for_child_job(state: ClusterState, settings: Settings, job: Job, 
 
     assert isinstance(job.task, TrainingHelperTask)
     candidates = _helper_candidates(state, settings, job, job.task)
+    # Nodes on which a helper has failed move to the end, and are excluded if the failure is recent.
     reasons = {node: candidates[node] for node in sorted(candidates, key=lambda node: node in failed_at)}
     for node, ended_at in failed_at.items():
         if now < ended_at + EXCLUDED_S and reasons.get(node) == "":
@@ -49,10 +50,12 @@ def _helper_candidates(state: ClusterState, settings: Settings, job: Job, task: 
     planner = DdpGroupPlanner(state, settings)
     host = state.members[state.jobs.active[task.run].node or ""]
     reasons = planner.ineligible_reasons(host, task.training.batch, job.cores)
-    # The order is stable, so that helpers can reuse their shards
-    inside = sorted(reasons, key=lambda node: derive_seed(f"{job.game}/{node}", 0))
-    inside.sort(key=lambda node: state.members[node].gpu_model != host.gpu_model)
-    outside = {
+    # Within the trusted network, prefer the host's GPU model. Otherwise the order is pseudo-random but the same for
+    # every run, so that helpers can reuse their shards.
+    ranked_peers = sorted(reasons, key=lambda node: derive_seed(f"{job.game}/{node}", 0))
+    ranked_peers.sort(key=lambda node: state.members[node].gpu_model != host.gpu_model)
+    default_reasons = {
         node: planner.outside_network_reason(member) or "is not available" for node, member in state.members.items()
     }
-    return dict.fromkeys(inside, "") | outside | reasons
+    # The first mapping fixes the order of the nodes; the later ones overwrite the reasons.
+    return dict.fromkeys(ranked_peers, "") | default_reasons | reasons

@@ -19,7 +19,9 @@ from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 
-DDP_SHARE_S = 60.0  # work that justifies one more machine; helpers must fetch the window, and the run restarts for them
+# A run gets one machine for each such period of work, because helpers must first fetch the replay window and the run
+# must restart for them.
+DDP_SHARE_S = 60.0
 SAMPLES_PER_CPU_RANK = 64  # smallest part of a batch for a CPU rank; with less, exchanging gradients dominates a step
 SLOW_PAUSE_S = 3 * 3600.0  # pause after a slow group; it costs about one run, so retrying wastes a few percent
 
@@ -39,7 +41,8 @@ class DdpGroupPlanner:
         self._settings = settings
         self._cidr = settings.training.trusted_network
         self._is_auto = settings.training.machines == "auto"
-        self._sizes: dict[tuple[int, str, int, int], GroupSize] = {}  # by hardware, so large clusters take linear time
+        # Cached by the host's hardware and the batch, so that large clusters take linear time.
+        self._sizes: dict[tuple[int, str, int, int], GroupSize] = {}
 
     @cached_property
     def members(self) -> Mapping[str, Member]:
@@ -67,9 +70,9 @@ class DdpGroupPlanner:
         others = [member for member in self.members.values() if member.node != host.node]
         reasons = {member.node: self._hardware_mismatch(member, host, batch, cores) for member in others}
         suitable = [member for member in others if not reasons[member.node]]
-        different = [member.node for member in suitable if member.gpu_model != host.gpu_model]
-        if self._is_auto and len(different) < len(suitable):
-            reasons |= dict.fromkeys(different, f"has a different GPU model than {host.node}")
+        other_model_nodes = [member.node for member in suitable if member.gpu_model != host.gpu_model]
+        if self._is_auto and len(other_model_nodes) < len(suitable):
+            reasons |= dict.fromkeys(other_model_nodes, f"has a different GPU model than {host.node}")
         return reasons
 
     def group_size(self, host: Member, batch: int, cores: int = 1, alone_s: float = inf) -> GroupSize:
@@ -114,15 +117,17 @@ class DdpGroupPlanner:
         return "has hardware that recently slowed a run down" if member.gpu_model in self.slow_gpu_models else ""
 
     def _size_limit_by_batch(self, host: Member, batch: int) -> GroupSize:
-        per_rank = 1
+        """Limit the group to as many machines as get a large enough part of the batch."""
+        samples_per_rank = 1
         if self._is_auto:
-            per_rank = SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
-        per_machine = per_rank * max(1, gpus_used_for_batch(host, batch))
-        if batch < 2 * per_machine:
+            samples_per_rank = SAMPLES_PER_DEVICE if host.gpus else SAMPLES_PER_CPU_RANK
+        samples_per_machine = samples_per_rank * max(1, gpus_used_for_batch(host, batch))
+        if batch < 2 * samples_per_machine:
             return GroupSize(1, f"its batch of {batch} fits one machine (training.batch_size)")
-        return GroupSize(batch // per_machine)
+        return GroupSize(batch // samples_per_machine)
 
     def _size_limit_by_peers(self, host: Member, batch: int, cores: int) -> GroupSize:
+        """Limit the group to the machines that can join, which concurrent runs divide among themselves."""
         refusals = self.ineligible_reasons(host, batch, cores)
         requested = self._settings.training.machines
         peers = [self.members[node] for node, reason in refusals.items() if not reason]
@@ -131,12 +136,13 @@ class DdpGroupPlanner:
             return GroupSize(1, next(reasons, "no other machine is available in training.trusted_network"))
         if requested != "auto":
             return GroupSize(min(requested, 1 + len(peers)), "training.machines is 1" if requested == 1 else "")
-        if peers[0].gpu_model != host.gpu_model:  # its speed is unknown, and in a pair only the culprit is blamed
+        # Try just one helper of another GPU model, so that a slow group is blamed on that model alone.
+        if peers[0].gpu_model != host.gpu_model:
             return GroupSize(2)
         return GroupSize(max(2, (1 + len(peers)) // active_run_count(self._state, self._settings)))
 
 
 def gpus_used_for_batch(member: Member, batch: int) -> int:
-    """How many of a machine's GPUs a run uses: as many as its batch fills and divides."""
+    """Count the GPUs that a run uses on a machine: the most that split the batch into equal, large enough parts."""
     gpus_max = min(member.gpus, max(1, batch // SAMPLES_PER_DEVICE))
     return next((count for count in range(gpus_max, 0, -1) if batch % count == 0), 0)

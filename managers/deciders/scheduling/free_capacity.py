@@ -116,7 +116,7 @@ class FreeCapacity:
     def unschedulable_reason(self, job: Job) -> Condition | None:
         """Why a job cannot begin here; None when it can."""
         cores = self.job_cores(job)
-        if process_count(job) > self.member.cores:  # a team is made for a larger machine
+        if process_count(job) > self.member.cores:  # this team was sized for a larger machine
             return TOO_FEW_CORES
         if reason := self._optional_job_wait_reason(job):
             return reason
@@ -124,6 +124,7 @@ class FreeCapacity:
         if job.kind not in {"selfplay", "canary"}:  # a canary is short, and a rollback may depend on it
             if self.reserved:
                 return CORES_RESERVED
+            # Jobs stay within the cores that are not kept for selfplay, but the first one may always start.
             other_cores = self.other_cores - (self.gauntlet_cores if job.kind == "training" else 0)
             if job.kind != "trial" and other_cores > 0 and other_cores + cores > self.other_cores_max:
                 return SELFPLAY_SHARE if self.other_cores_max < self.member.cores else TOO_FEW_CORES
@@ -156,12 +157,15 @@ class FreeCapacity:
             needed_gb = self.job_memory_needed(job) / GB
             return f"has {left_gb:.2f} GB of memory left for jobs; the job needs {needed_gb:.2f} GB"
         if condition is TOO_FEW_CORES:
-            free = max(0, self.free_cores)
-            return f"{free} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
+            free_cores = max(0, self.free_cores)
+            return f"{free_cores} of {self.member.cores} cores are free; the job needs {self.job_cores(job)}"
         return "" if condition is None else condition.message
 
     def uses_gpu_slots_well(self, job: Job) -> bool:
-        """Whether a job finds a GPU slot here or, if it needs none, leaves a free core for each free GPU slot."""
+        """Whether placing a job here makes good use of the GPUs.
+
+        A job with a net must find a GPU slot. Any other job must leave a free core for each free GPU slot.
+        """
         if not uses_gpu(job.task):
             free_slots = self.slots - sum(map(process_count, self.on_gpu.values()))
             return self.free_cores - self.job_cores(job) >= free_slots
@@ -170,7 +174,7 @@ class FreeCapacity:
 
     @property
     def has_gpu_without_training(self) -> bool:
-        """Whether another training run would not have to share a device with one that is here."""
+        """Whether this node has a GPU that no training run is using."""
         trainings = (job for job in self.on_gpu.values() if job.process_kind == "training")
         return sum(job_devices_max(job.task) for job in trainings) < self.member.gpus
 
@@ -183,9 +187,9 @@ class FreeCapacity:
         commands = list[CommandPayload]()
         is_pinned_selfplay = job.kind == "selfplay" and job.pinned_node is not None
         if is_pinned_selfplay and uses_gpu(job.task) and not self.uses_gpu_slots_well(job):
-            holders = [other for other in self.selfplay if other.id in self.on_gpu]
-            if holders:
-                commands.append(self._preempt_selfplay(holders[-1], job))
+            gpu_selfplay_jobs = [other for other in self.selfplay if other.id in self.on_gpu]
+            if gpu_selfplay_jobs:
+                commands.append(self._preempt_selfplay(gpu_selfplay_jobs[-1], job))
         while self.free_cores < cores or self.memory_bytes < needed_bytes:
             commands.append(self._preempt_selfplay(self.selfplay[-1], job))
 

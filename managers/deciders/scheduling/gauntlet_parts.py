@@ -29,11 +29,13 @@ _PENDING_CHUNKS: TypeAdapter[tuple[PendingChunk, ...]] = TypeAdapter(PendingChun
 def parse_pending_chunks(report: Mapping[str, object]) -> tuple[PendingChunk, ...]:
     """The chunks that a gauntlet has yet to play, by its latest report; none when the report is malformed."""
     matchup = report.get("row")
-    ahead = report.get("ahead")
-    if not isinstance(ahead, list):
+    block_ranges = report.get("ahead")
+    if not isinstance(block_ranges, list):
         return ()
     try:
-        return _PENDING_CHUNKS.validate_python([{"row": matchup, "first": span[0], "last": span[1]} for span in ahead])
+        return _PENDING_CHUNKS.validate_python(
+            [{"row": matchup, "first": span[0], "last": span[1]} for span in block_ranges]
+        )
     except (ValidationError, TypeError, LookupError):
         return ()
 

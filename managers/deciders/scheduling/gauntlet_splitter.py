@@ -104,7 +104,7 @@ class GauntletSplitter:
 
 
 def _is_rental_on_other_games(member: Member, game: str, running: Iterable[Job]) -> bool:
-    """Whether a rented machine would have to download all nets of a gauntlet for one part."""
+    """Whether a member is rented and plays only other games, so that it would download nets for a single part."""
     played = {job.game for job in running if job.kind == "selfplay"}
     return bool(played) and game not in played and member.is_rented
 

@@ -48,11 +48,11 @@ from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, Gauntlet
 from ringrift_core.config.rental_section import PROOF_MACHINES
 from ringrift_core.config.schema import Settings
 
-AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
+AGEING_S = 600.0  # after this wait, a job's priority has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10
 PINNED_WAIT_S = 600.0  # how long a pinned job waits for its node to restart or to finish other work
 FILLERS = frozenset({"selfplay", "part"})  # these kinds use only spare cores, so their waiting is not reported
-NODES_MAX = 5  # nodes that a reason names
+NODES_MAX = 5  # most nodes that one message lists
 HAS_CAPACITY = "has capacity; the job will start within a second"
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
 NO_HEARTBEATS: Mapping[str, ReportedCapacity] = MappingProxyType({})
@@ -140,8 +140,10 @@ class Dispatcher:
         trust = TrustPolicy.from_settings(self._settings, self._quarantined())
         selector = NodeSelector(state, unfit, trust, self._node_schemas())
         has_several_games = len(self._settings.active_games) > 1
-        assigned = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
-        return JobPlacer(state, selector, self._free_capacities(state, selector, machines), self._settings, assigned)
+        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit) if has_several_games else {}
+        return JobPlacer(
+            state, selector, self._free_capacities(state, selector, machines), self._settings, assigned_games
+        )
 
     def _free_capacities(
         self, state: ClusterState, selector: NodeSelector, machines: Mapping[str, ReportedCapacity]
@@ -151,9 +153,11 @@ class Dispatcher:
         for node, member in state.members.items():
             if not selector.why_unfit(member):
                 machine = machines.get(node)
-                cores = self._scheduler.reserved_cores(member)
+                selfplay_cores = self._scheduler.reserved_cores(member)
                 slots = gpu_slots(member.cores, usable_gpus(member, machine), self._settings)
-                capacities[node] = FreeCapacity.from_member(member, running.get(node, ()), cores, slots, machine)
+                capacities[node] = FreeCapacity.from_member(
+                    member, running.get(node, ()), selfplay_cores, slots, machine
+                )
         return capacities
 
 
@@ -166,7 +170,8 @@ class SelfplayNodeFillOrder:
     """
 
     steps: deque[tuple[FreeCapacity, bool]]  # nodes, and whether they must suit the job
-    full: set[str] = field(default_factory=set)  # barred nodes for which no alternative is left
+    # Nodes that jobs had to avoid when all other nodes were full, so that the search is not repeated.
+    full: set[str] = field(default_factory=set)
 
     def first_fit(self, job: Job, barred: str | None) -> FreeCapacity | None:
         """The first node that a job fits, except the `barred` one; full nodes are dropped permanently."""
@@ -174,9 +179,9 @@ class SelfplayNodeFillOrder:
             self.steps.popleft()
         if not self.steps:
             return None
-        first, _ = self.steps[0]
-        if first.member.node != barred:
-            return first
+        first_capacity, _ = self.steps[0]
+        if first_capacity.member.node != barred:
+            return first_capacity
 
         if barred in self.full:
             return None
@@ -210,7 +215,8 @@ class JobPlacer:
 
         # Caches that save a search for each of many similar jobs.
         self._unplaceable: set[tuple[str, int, int, tuple[str, ...]]] = set()  # kind, cores, bytes, barred nodes
-        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}  # for selfplay, by what it plays
+        # The node ranking for selfplay, by game, nets and whether the job is open-ended.
+        self._ranked: dict[tuple[str, tuple[str, ...], bool], list[FreeCapacity]] = {}
         # Keyed like `_ranked`, plus the job's cores.
         self._queues: dict[tuple[str, tuple[str, ...], bool, int], SelfplayNodeFillOrder] = {}
         # by game and kind: the first job that fit nowhere, and its unschedulable reasons
@@ -239,6 +245,7 @@ class JobPlacer:
         if capacity is not None:
             return capacity.reserve_and_assign(job)
 
+        # The job fits nowhere: record why, and reserve nodes for it if it has waited long.
         if (job.game, job.kind) not in self._waiting:
             reasons = {} if job.kind in FILLERS else self.unschedulable_reasons(job, now)
             self._waiting[job.game, job.kind] = (job, reasons)
@@ -264,23 +271,23 @@ class JobPlacer:
 
             # Someone has to act if no node has enough memory, or if cores are idle for lack of it.
             largest_bytes, node = self._largest[-1] if self._largest else (math.inf, "")
-            needed = self._free[node].job_memory_needed(job) if node else 0
+            needed_bytes = self._free[node].job_memory_needed(job) if node else 0
             with_cores = (free for free in self._free.values() if free.free_cores > 0)
             short_of_memory = (free for free in with_cores if free.unschedulable_reason(job) is TOO_LITTLE_MEMORY)
-            if largest_bytes < needed:
+            if largest_bytes < needed_bytes:
                 reason = (
                     f"{node} has the most memory for jobs ({largest_bytes / GB:.2f} GB): free some there, "
                     "or start a node with more"
                 )
             elif capacity := next(short_of_memory, None):
                 left = f"{capacity.free_cores} free cores and {max(0.0, capacity.memory_bytes) / GB:.2f} GB left"
-                needed = capacity.job_memory_needed(job)
+                needed_bytes = capacity.job_memory_needed(job)
                 reason = f"{capacity.member.node} has {left}: close other programs there, or lower its node.cores"
             else:
                 if reasons:
                     yield wait_condition(game, kind, f"{job.id} {describe_unschedulable_job(reasons)}")
                 continue
-            reason = f"{job.id} needs {needed / GB:.2f} GB of memory; {reason}"
+            reason = f"{job.id} needs {needed_bytes / GB:.2f} GB of memory; {reason}"
             yield wait_condition(game, kind, reason, is_stuck=True, lacks_memory=True)
 
     def unschedulable_reasons(self, job: Job, now: float) -> dict[str, str]:
@@ -343,6 +350,7 @@ class JobPlacer:
         return fitting[job.attempts % len(fitting)] if fitting else None
 
     def _gpuless_nodes(self, job: Job, now: float) -> tuple[str, ...]:
+        """List the nodes that a training run must avoid because they lack a GPU."""
         if job.kind != "training":
             return ()
         refused = self._selector.refusals(job)
@@ -356,29 +364,32 @@ class JobPlacer:
         node = job.exhausted_node
         if node is None or (job.kind == "selfplay" and now - job.not_before > AGEING_S):
             return None
-        sizes = self._largest
-        if unsuited := self._gpuless_nodes(job, now):
-            excluded = {*unsuited, *self._selector.refusals(job)}
-            sizes = [(capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded]
-        has_alternative = any(name != node and size >= job_memory_bytes(job) for size, name in sizes)
+        node_memory_sizes = self._largest
+        if gpuless_nodes := self._gpuless_nodes(job, now):
+            excluded = {*gpuless_nodes, *self._selector.refusals(job)}
+            node_memory_sizes = [
+                (capacity.memory_max_bytes, name) for name, capacity in self._free.items() if name not in excluded
+            ]
+        has_alternative = any(name != node and size >= job_memory_bytes(job) for size, name in node_memory_sizes)
         return node if has_alternative else None
 
     def _choose_node(self, job: Job, oom_node: str | None, now: float) -> FreeCapacity | None:
-        barred = tuple(node for node in (parent_gauntlet_node(job, self._state), oom_node) if node is not None)
-        barred += self._gpuless_nodes(job, now)
+        """Return the best-ranked node that may run a job and has the capacity for it, or None."""
+        barred_nodes = tuple(node for node in (parent_gauntlet_node(job, self._state), oom_node) if node is not None)
+        barred_nodes += self._gpuless_nodes(job, now)
 
         # Skip the search if a job with the same needs has found no node.
         # Each gauntlet excludes different nodes: the trainer of its candidate, and those that are too old for it.
         task = job.task.of if isinstance(job.task, GauntletPartTask) else job.task
         candidate = task.candidate if isinstance(task, GauntletTask) else ""
-        needs = (f"{job.kind} {candidate}", job.cores, process_memory_bytes(job.task), barred)
+        needs = (f"{job.kind} {candidate}", job.cores, process_memory_bytes(job.task), barred_nodes)
         if needs in self._unplaceable:
             return None
 
         assigned_cores = {node: capacity.assigned_cores for node, capacity in self._free.items()}
         with_gpu = {node for node, capacity in self._free.items() if capacity.uses_gpu_slots_well(job)}
         for choice in self._rerank_nodes(job, self._selector.rank_nodes(job, assigned_cores, with_gpu), with_gpu):
-            if not choice.unfit and choice.node not in barred and self._free[choice.node].can_fit(job):
+            if not choice.unfit and choice.node not in barred_nodes and self._free[choice.node].can_fit(job):
                 return self._free[choice.node]
         self._unplaceable.add(needs)
         return None
@@ -388,25 +399,36 @@ class JobPlacer:
 
         A node with a free GPU still comes before all nodes without one.
         """
-        foreign = self._rentals_on_other_games(job)
+        other_game_rentals = self._rentals_on_other_games(job)
         rank_counts = self._ddp_rank_counts(job)
-        busy = set[str]()
+        busy_gpu_nodes = set[str]()
         if job.kind == "training":
-            busy = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
-        busy |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
+            busy_gpu_nodes = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
+        busy_gpu_nodes |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         unproven = self._unproven_rentals(job)
-        if not (foreign or busy or unproven or len(set(rank_counts.values())) > 1):
+        if not (other_game_rentals or busy_gpu_nodes or unproven or len(set(rank_counts.values())) > 1):
             return ranked
 
+        # Earlier entries of this sort key weigh more. Ties keep the selector's order.
         def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
             ranks, local_ranks = rank_counts.get(node, (0, 0))
-            return node not in with_gpu, node in busy, node not in unproven, node in foreign, -ranks, -local_ranks
+            return (
+                node not in with_gpu,
+                node in busy_gpu_nodes,
+                node not in unproven,
+                node in other_game_rentals,
+                -ranks,
+                -local_ranks,
+            )
 
         return sorted(ranked, key=penalties)
 
     def _unproven_rentals(self, job: Job) -> set[str]:
-        """Return the first rented machines if their proof still needs this kind of job. They are preferred for it."""
+        """Return the rented machines that are preferred for a job because none has completed one of its kind yet.
+
+        The cluster rents at most PROOF_MACHINES until they have shown that they work (docs/design/rental.md).
+        """
         if job.kind not in {"training", "gauntlet"}:
             return set()
         rented = {node for node, member in self._state.members.items() if member.is_rented}
@@ -435,19 +457,24 @@ class JobPlacer:
 
     def _selfplay_node_order(self, job: Job) -> SelfplayNodeFillOrder:
         """The nodes for selfplay jobs like this one, ranked once at the start of the decision."""
-        work = (job.game, required_nets(job.task), is_open_ended(job))
-        key = (*work, job.cores)
-        if work not in self._ranked:
-            foreign = self._rentals_on_other_games(job) if is_open_ended(job) else ()
-            free = [node for node, capacity in self._free.items() if capacity.free_cores > 0 and node not in foreign]
+        ranking_key = (job.game, required_nets(job.task), is_open_ended(job))
+        queue_key = (*ranking_key, job.cores)
+        if ranking_key not in self._ranked:
+            other_game_rentals = self._rentals_on_other_games(job) if is_open_ended(job) else ()
+            free_nodes = [
+                node
+                for node, capacity in self._free.items()
+                if capacity.free_cores > 0 and node not in other_game_rentals
+            ]
+            # Rented machines come first, because they can play only the games that are assigned to them.
             ranked = sorted(
-                self._selector.rank_nodes(job, among=free), key=lambda choice: choice.node not in self._assigned
+                self._selector.rank_nodes(job, among=free_nodes), key=lambda choice: choice.node not in self._assigned
             )
-            self._ranked[work] = [self._free[choice.node] for choice in ranked]
-        if key not in self._queues:
-            steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[work])
-            self._queues[key] = SelfplayNodeFillOrder(steps)
-        return self._queues[key]
+            self._ranked[ranking_key] = [self._free[choice.node] for choice in ranked]
+        if queue_key not in self._queues:
+            steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[ranking_key])
+            self._queues[queue_key] = SelfplayNodeFillOrder(steps)
+        return self._queues[queue_key]
 
 
 def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item

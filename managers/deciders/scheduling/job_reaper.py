@@ -33,8 +33,10 @@ class NodeAssignmentBackoff:
 
 def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
     """Expire the leases of nodes that have jobs and were silent for a full lease period."""
-    working = state.jobs.assigned_by_node() if silent else {}
-    lost_members = (member for member in state.members.values() if member.node in silent and member.node in working)
+    jobs_by_node = state.jobs.assigned_by_node() if silent else {}
+    lost_members = (
+        member for member in state.members.values() if member.node in silent and member.node in jobs_by_node
+    )
     return Decision(tuple(ExpireLeases(node=member.node, session=member.session) for member in lost_members))
 
 
@@ -54,7 +56,7 @@ class UnstartedJobReaper:
 
     def decide(self, state: ClusterState, reported: Collection[str], at: float) -> Decision:
         """Take back the jobs that did not start in time; `reported` are those that their nodes' heartbeats list."""
-        if state.halt is not None:  # then nobody starts any
+        if state.halt is not None:  # no node starts jobs during a halt
             self._since = {}
             return Decision()
         active = state.jobs.active.values()
@@ -64,10 +66,10 @@ class UnstartedJobReaper:
 
         leased = {(job.id, job.fence): job for job in active if job.status is JobStatus.LEASED}
         self._since = {key: self._since.get(key, at) for key in leased}
-        silent_s = max(UNREPORTED_S, 2 * self._settings.current.jobs.lease_seconds)
+        unreported_limit_s = max(UNREPORTED_S, 2 * self._settings.current.jobs.lease_seconds)
         late_jobs = [
             job for key, job in leased.items()
-            if at - self._since[key] > (FETCH_S if job.id in reported else silent_s)
+            if at - self._since[key] > (FETCH_S if job.id in reported else unreported_limit_s)
         ]  # fmt: skip
         for node in {job.node for job in late_jobs if job.node is not None}:
             self._penalties[node] = extend_penalty(self._penalties.get(node), at)

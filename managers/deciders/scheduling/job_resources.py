@@ -14,12 +14,12 @@ SAMPLES_PER_DEVICE = 1024  # smallest part of a batch for each device; with less
 GPU_WAIT_S = 600.0  # how long a run waits for a GPU to recover, before learning continues on CPUs
 MB = 1_000_000
 GB = 1_000 * MB
-# Peaks of one process with a net of size nano on a CPU. Games by the heuristic are counted without the files of
-# libraries: processes share those, and the system may drop them.
+# Memory for one process, based on measured peaks with a net of size nano on a CPU. The figures for the heuristic leave
+# out library files, which processes share and the system can evict.
 GAMES_BYTES = 200 * MB  # games by the heuristic, measured at 140 to 150 MB on small boards
-LARGE_GAMES_BYTES = 400 * MB  # 270 on square19, 380 on hexagonal
-NET_BYTES = 750 * MB  # games with a net: 490 to 680 on all boards; training on a small one: 740
-LARGE_TRAINING_BYTES = 1_200 * MB  # on hexagonal: 1,150
+LARGE_GAMES_BYTES = 400 * MB  # measured at 270 MB on square19 and 380 MB on hexagonal
+NET_BYTES = 750 * MB  # measured at 490 to 680 MB for games with a net, and 740 MB for training on a small board
+LARGE_TRAINING_BYTES = 1_200 * MB  # measured at 1,150 MB on hexagonal
 CUDA_BYTES = 800 * MB  # extra when the net runs on a GPU: libraries, pinned memory, and more games in play
 LARGE_BOARDS = frozenset({"square19", "hexagonal"})
 
@@ -42,7 +42,7 @@ def job_devices_max(task: Task) -> int:
 def jobs_per_gpu_max(cores: int, gpus: int, settings: Settings) -> int:
     """How many jobs may share each of the `gpus` GPUs of a node with this many cores.
 
-    While a job of one process grows its trees, its GPU waits for it. So by default each core may feed a GPU, and the
+    A GPU is idle while a single process runs its tree search. So by default each core may feed a GPU, and the
     node starts as many processes as fill it (managers/jobs/gpu/selfplay_pool.py).
     """
     slots = settings.jobs.gpu_slots_per_device

@@ -21,14 +21,15 @@ from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member, NodeTrustOrigin, describe_implausible_member
 
-WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
+# Having a GPU outweighs "free" and "locality" together.
+WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}
 WITHOUT_GPU = 0.1  # assumed throughput of a net on CPU cores relative to a GPU, until both are measured
 LATEST_JOBS = 1000  # ended jobs that the scores are computed from
 MEASURED_JOBS = 5  # a node's speed is the median over this many of its latest jobs of a kind
 PRIOR_JOBS = 4  # successes that every node is credited with, so that a single failure weighs little
 MEASURED_MIN_S = 1.0  # a shorter job says nothing about speed
 MATCHES = frozenset({"gauntlet", "part", "canary", "rating"})
-BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})
+BLAMED = frozenset({JobStatus.FAILED, JobStatus.LOST})  # endings that lower a node's reliability
 OTHER_NODE_WAIT_S = 600.0  # a job waits this long for a node without a conflict of interest
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
 NO_SCHEMAS: Mapping[str, int] = MappingProxyType({})
@@ -103,11 +104,11 @@ class NodeSelector:
         `taken` has each node's busy cores beyond those of its jobs in the state. `with_gpu` lists the nodes that have a
         GPU free for the job, and defaults to all that have one. `among` restricts the ranking to some members.
         """
-        slow = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
+        slow_nodes = self._cpu_only_nodes(job, with_gpu) if uses_gpu(job.task) else frozenset[str]()
         refusals = self.refusals(job)
         members = self._state.members
         ranked = [
-            self._score_node(members[node], job, taken.get(node, 0), slow, refusals.get(node, ""))
+            self._score_node(members[node], job, taken.get(node, 0), slow_nodes, refusals.get(node, ""))
             for node in (members if among is None else among)
         ]
         return tuple(sorted(ranked, key=lambda choice: (choice.unfit != "", -choice.score, choice.node)))
@@ -133,6 +134,7 @@ class NodeSelector:
             if self._state.is_guest(node) or self._has_alternative(node, reasons):
                 reasons.setdefault(node, reason)
 
+        # For a limited time, keep a node from testing its own work, provided that another node can do it.
         interested_node, reason = self._conflict_of_interest(job)
         is_new = self._state.now - job.queued_at < OTHER_NODE_WAIT_S
         if interested_node is not None and is_new and self._has_alternative(interested_node, reasons):
@@ -177,12 +179,12 @@ class NodeSelector:
         return "it has no cores for jobs" if not member.cores else self._unfit.get(member.node, "")
 
     def _score_components(self, member: Member, job: Job, taken: int, slow: Collection[str]) -> Mapping[str, float]:
-        record = self._records.get(member.node, JobOutcomeCounts())
-        busy = taken + self._busy.get(member.node, 0)
+        outcomes = self._records.get(member.node, JobOutcomeCounts())
+        busy_cores = taken + self._busy.get(member.node, 0)
         return {
             "throughput": WITHOUT_GPU if member.node in slow else self._relative_speed(member.node, job),
-            "reliability": 1 - record.failed / (record.done + record.failed + PRIOR_JOBS),
-            "free": max(0.0, 1 - busy / member.cores),
+            "reliability": 1 - outcomes.failed / (outcomes.done + outcomes.failed + PRIOR_JOBS),
+            "free": max(0.0, 1 - busy_cores / member.cores),
             "locality": self._locality_score(member.node, job),
         }
 
@@ -217,25 +219,25 @@ class NodeSelector:
             if job.game not in self._games:
                 self._games[job.game] = learner.total_data.games
             return learner.data[node].games / max(1, self._games[job.game]) if node in learner.data else 0.0
-        nets = [self._trainers.get(net) for net in tasks.required_nets(job.task)]
-        return sum(trainer == node for trainer in nets) / len(nets) if nets else 1.0
+        trainers = [self._trainers.get(net) for net in tasks.required_nets(job.task)]
+        return sum(trainer == node for trainer in trainers) / len(trainers) if trainers else 1.0
 
     def _record_finished_job(self, job: Job) -> None:
         if job.node is None:
             return
-        record = self._records.setdefault(job.node, JobOutcomeCounts())
+        outcomes = self._records.setdefault(job.node, JobOutcomeCounts())
         if job.status is JobStatus.SUCCEEDED:
-            record.done += 1
+            outcomes.done += 1
         elif job.status in BLAMED:
-            record.failed += 1
+            outcomes.failed += 1
         if job.outcome is not None and job.outcome.kind == "training":
             self._trainers.setdefault(job.outcome.candidate, job.node)
 
         rate = job_throughput(job, self._helped.get(job.id, 0))
         if rate is not None:
-            measured = self._rates.setdefault((speed_category(job.kind), job.game), {}).setdefault(job.node, [])
-            if len(measured) < MEASURED_JOBS:
-                measured.append(rate)
+            node_rates = self._rates.setdefault((speed_category(job.kind), job.game), {}).setdefault(job.node, [])
+            if len(node_rates) < MEASURED_JOBS:
+                node_rates.append(rate)
 
 
 def relative_node_speeds(rates: Mapping[str, list[float]]) -> Mapping[str, float]:

@@ -43,7 +43,8 @@ SURPLUS_MAX = 64  # this many jobs may stay queued without a free core, since ab
 PASS_MAX = 1000  # most jobs that one pass queues, or cancels as surplus; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries
 TEAM_WAIT_S = 30.0  # a queued team is cancelled if it finds no capacity within this time
-SHALLOW = 4  # a job with this many times too few simulations ends early, because most of its games would go unused
+# A job ends early if new jobs use this many times its simulations, because most of its games would go unused.
+SHALLOW = 4
 
 Team = tuple[int, str]  # cores and configuration; "" stands for the configuration that is furthest behind
 
@@ -74,11 +75,12 @@ class QueuePopulator:
             )
             return Decision(tuple(map(self._cancel_for_inactive_game, _preemptible_jobs(state))), paused)
 
+        # Cancel the jobs whose net, settings or configuration are out of date.
         waits = tuple(self._scheduler.pause_conditions(state, now))
-        resting = {wait.game for wait in waits}
+        resting_games = {wait.game for wait in waits}
         balance = self._scheduler.share_balance(state, now)
-        assigned = self._scheduler.assign_games_to_rentals(state, now, unfit)
-        cancellations = tuple(self._cancel_obsolete(state, balance, resting, assigned, now))
+        assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit)
+        cancellations = tuple(self._cancel_obsolete(state, balance, resting_games, assigned_games, now))
         cancelled_ids = {payload.job for payload in cancellations}
         draining = {member.node for member in state.members.values() if member.draining}
         remaining_jobs = [
@@ -87,37 +89,38 @@ class QueuePopulator:
 
         # Work out which jobs are missing: single cores in a small cluster, otherwise teams that fit each machine.
         team_size = cores_per_job_max(state)
-        if team_size == 1 and not assigned:
-            missing = self.target_selfplay_cores(state) - sum(job.cores for job in remaining_jobs)
-            wanted = [(1, "")] * min(missing, PASS_MAX)
-            surplus = _cancel_surplus(remaining_jobs, -missing)
+        if team_size == 1 and not assigned_games:
+            missing_cores = self.target_selfplay_cores(state) - sum(job.cores for job in remaining_jobs)
+            wanted_teams = [(1, "")] * min(missing_cores, PASS_MAX)
+            surplus = _cancel_surplus(remaining_jobs, -missing_cores)
         else:
-            teams = Counter(self._plan_multicore_jobs(state, team_size, unfit, machines, assigned))
+            teams = Counter(self._plan_multicore_jobs(state, team_size, unfit, machines, assigned_games))
             for job in remaining_jobs:
                 if job.status is JobStatus.QUEUED:
                     # A queued job stands for a planned team of its own game, or else for one of any game.
                     planned_game = job.game if teams[job.cores, job.game] > 0 else ""
                     teams[job.cores, planned_game] -= 1
-            wanted = sorted(teams.elements(), reverse=True)
+            wanted_teams = sorted(teams.elements(), reverse=True)
             surplus = _cancel_surplus(remaining_jobs, -teams.total())
 
+        # Queue the missing jobs. Cancelled ones do not count towards their configuration's share.
         for name in cancelled_ids:
             balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
-        capacity = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        enqueues = self._enqueue_selfplay(state, balance, resting, wanted[:capacity])
+        new_jobs_max = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
+        enqueues = self._enqueue_selfplay(state, balance, resting_games, wanted_teams[:new_jobs_max])
         return Decision((*cancellations, *surplus, *enqueues), waits)
 
     def target_selfplay_cores(self, state: ClusterState) -> int:
         """Count the cores that should play selfplay: all that no other job has, and at least the reserved ones."""
-        wanted = 0
+        target_cores = 0
         running = state.jobs.assigned_by_node()
         for member in state.members.values():
             if member.draining or not member.is_real:
                 continue
             busy_cores = sum(job.cores for job in running.get(member.node, ()) if not is_preemptible(job))
             targets = self._scheduler.get_hybrid_job_targets(member)
-            wanted += max(targets.gpu + targets.cpu - busy_cores, self._scheduler.reserved_cores(member))
-        return wanted
+            target_cores += max(targets.gpu + targets.cpu - busy_cores, self._scheduler.reserved_cores(member))
+        return target_cores
 
     def _plan_multicore_jobs(
         self,
@@ -188,9 +191,9 @@ class QueuePopulator:
 
     def _configured_fields(self, task: SelfplayTask) -> tuple[object, ...]:
         """The parts of a task that the settings fix; its nets and automatic depth change as the cluster learns."""
-        is_paced = self._settings.selfplay.sims == "auto" and task.model not in NET_FREE_EVALUATORS
+        has_auto_sims = self._settings.selfplay.sims == "auto" and task.model not in NET_FREE_EVALUATORS
         opponents = [(opponent.model in NET_FREE_EVALUATORS, opponent.share) for opponent in task.opponents]
-        sims = None if is_paced else task.sims
+        sims = None if has_auto_sims else task.sims
         search = sims, task.cheap_sims, task.full_share, task.search_version, task.target_weight
         return search, task.opening_max, task.drawn_decisions, opponents
 
@@ -220,6 +223,7 @@ class QueuePopulator:
     def _should_yield_to_other_game(
         self, job: Job, balance: SelfplayShareBalance, resting: Collection[str], now: float
     ) -> bool:
+        """Whether a job's time slice is over and another configuration is further behind its share."""
         if self._runtime_s(job, now) < self._time_slice_s or len(balance.shares) <= 1:
             return False
         return self._share_balance_without_job(balance, job, now).most_underserved(resting) not in {None, job.game}
@@ -234,8 +238,8 @@ class QueuePopulator:
     ) -> Iterator[Enqueue]:
         """Queue the wanted teams. Each one changes the balance from which the next one's game is chosen."""
         tasks: dict[str, SelfplayTask] = {}
-        for cores, assigned in wanted:
-            game = assigned or balance.most_underserved(resting)
+        for cores, assigned_game in wanted:
+            game = assigned_game or balance.most_underserved(resting)
             if game is None:
                 break
             if game not in tasks:
@@ -247,16 +251,18 @@ class QueuePopulator:
 
 def _divide_cores_among_games(free: int, games: Sequence[str], running: Sequence[Job]) -> Iterator[Team]:
     """Teams for the free cores of a machine, so that its configurations have about equally many."""
-    playing = {game: sum(job.cores for job in running if (job.kind, job.game) == ("selfplay", game)) for game in games}
-    added = Counter[str]()
+    busy_cores = {
+        game: sum(job.cores for job in running if (job.kind, job.game) == ("selfplay", game)) for game in games
+    }
+    added_cores = Counter[str]()
     for _ in range(free):
-        added[min(games, key=lambda game: playing[game] + added[game])] += 1
-    return ((cores, game) for game, count in added.items() for cores in split_cores(count, TEAM_MAX))
+        added_cores[min(games, key=lambda game: busy_cores[game] + added_cores[game])] += 1
+    return ((cores, game) for game, count in added_cores.items() for cores in split_cores(count, TEAM_MAX))
 
 
 def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, resting: Collection[str]) -> set[str]:
     """Find the selfplay jobs whose game is not assigned to their machine, or exceeds its share of the cores."""
-    names = set[str]()
+    job_ids = set[str]()
     cores = Counter[tuple[str, str]]()
     for job in filter(is_open_ended, _preemptible_jobs(state)):
         if job.node is None or not assigned.get(job.node) or job.game in resting:
@@ -264,8 +270,8 @@ def _find_misassigned_selfplay(state: ClusterState, assigned: GameAssignment, re
         games = assigned[job.node]
         cores[job.node, job.game] += job.cores
         if job.game not in games or cores[job.node, job.game] > ceil(state.members[job.node].cores / len(games)):
-            names.add(job.id)
-    return names
+            job_ids.add(job.id)
+    return job_ids
 
 
 def _cancel_surplus(jobs: Sequence[Job], surplus: int) -> Iterator[Cancel]:

@@ -33,14 +33,18 @@ from ringrift_core.config.schema import Settings
 
 IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
 STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
-IMBALANCE = 1.5  # machines by which two configurations may differ from their shares; above 1, so that none moves back
+# A machine changes its configuration if the surpluses of two differ by more than this many machines; above 1, so that
+# it does not move back.
+IMBALANCE = 1.5
 ENDED_JOBS_MAX = 2000  # this many ended jobs are searched for the game that an idle machine played last
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
-# The window also lasts until one core could give every configuration its floor this many times.
+# The window is also long enough for this many time slices of a configuration that gets the minimum share of one core.
 USAGE_WINDOW_ROUNDS = 2.0
-ASSIGNED_MIN = 8  # from this many rented machines on, even a single configuration is assigned, so that each has one job
+# From this many rented machines on, even a cluster's only configuration is assigned to them, so that each runs a team
+# instead of one job per core.
+ASSIGNED_MIN = 8
 BOOTSTRAPPED = "enough games have been played for the first training run"
 
 GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
@@ -63,7 +67,7 @@ class SelfplayShareBalance:
 
     def most_underserved(self, resting: Collection[str] = ()) -> str | None:
         """Return the configuration that is furthest behind its share, or None if all are `resting` (paused)."""
-        total = max(0.0, sum(self.received.values())) + 1.0
+        total = max(0.0, sum(self.received.values())) + 1.0  # the extra second avoids a division by zero
         games = [game for game in self.shares if game not in resting]
         return max(games, key=lambda game: (self.shares[game] - self.received[game] / total, game), default=None)
 
@@ -99,8 +103,8 @@ class SelfplayScheduler:
         """The configuration that each member plays next; a rented machine plays one that is assigned to it."""
         balance = self.share_balance(state, now)
         assigned = self.assign_games_to_rentals(state, now, unfit)
-        resting = {pause.game for pause in self.pause_conditions(state, now)}
-        default = balance.most_underserved(resting) or balance.most_underserved()
+        resting_games = {pause.game for pause in self.pause_conditions(state, now)}
+        default = balance.most_underserved(resting_games) or balance.most_underserved()
         return {
             node: balance.most_underserved(balance.shares.keys() - set(assigned.get(node, ()))) or default
             for node in state.members
@@ -122,9 +126,9 @@ class SelfplayScheduler:
         nodes = [node for node in working_nodes if node not in unfit and state.is_rented(node)]
         if len(nodes) < (1 if len(self._settings.active_games) > 1 else ASSIGNED_MIN):
             return {}
-        resting = {wait.game for wait in self.pause_conditions(state, now)}
-        resting.update(state.rental_paused_games)
-        shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting}
+        resting_games = {wait.game for wait in self.pause_conditions(state, now)}
+        resting_games.update(state.rental_paused_games)
+        shares = {game: share for game, share in self.target_shares(state, now).items() if game not in resting_games}
         return assign_games_to_nodes(state, nodes, shares)
 
     def pause_conditions(self, state: ClusterState, now: float) -> Iterator[Condition]:
@@ -155,26 +159,29 @@ class SelfplayScheduler:
         """The weighted parts of a configuration's score, by name; they explain its share."""
         weights = self._settings.scheduler.weights.normalised
         learner = state.learner(game)
-        newest = learner.total_data.newest_at
-        needed, new_games = self._training.games_needed_and_new(learner)
+        newest_game_at = learner.total_data.newest_at
+        needed_games, new_games = self._training.games_needed_and_new(learner)
         curriculum = self._settings.curriculum
         weight = curriculum_weight(learner, self._settings, now)
-        spread = curriculum.weight_max - curriculum.weight_min
+        weight_range = curriculum.weight_max - curriculum.weight_min
 
-        staleness = min(1.0, max(0.0, now - newest) / 3600 / STALE_H) if newest else 1.0
+        staleness = min(1.0, max(0.0, now - newest_game_at) / 3600 / STALE_H) if newest_game_at else 1.0
         elo_velocity = min(1.0, max(0.0, elo_gain_per_hour(learner)) / VELOCITY_ELO_PER_H)
-        relative_weight = (weight - curriculum.weight_min) / spread if spread else 0.5
+        relative_weight = (weight - curriculum.weight_min) / weight_range if weight_range else 0.5
         return {
             "staleness": weights.staleness * staleness,
             "elo_velocity": weights.elo_velocity * elo_velocity,
             "curriculum": weights.curriculum * relative_weight,
             "quality": weights.quality * _canary_success_rate(learner),
-            "data_deficit": weights.data_deficit * max(0.0, 1 - new_games / needed),
+            "data_deficit": weights.data_deficit * max(0.0, 1 - new_games / needed_games),
         }
 
     @property
     def usage_window_s(self) -> float:
-        """How long past selfplay counts: if it counted for less, some configurations would play twice before others."""
+        """How long past selfplay counts.
+
+        With a shorter window, some configurations would play twice before others have played once.
+        """
         floor = self._settings.scheduler.min_share_per_game(len(self._settings.active_games))
         job_s = 60 * self._settings.selfplay.minutes_per_job
         return max(USAGE_WINDOW_S, USAGE_WINDOW_ROUNDS * job_s / floor) if floor else USAGE_WINDOW_S
@@ -289,25 +296,26 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
         return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
 
     # Machines keep the game that they played last. The others join the game that is furthest behind.
-    played = _last_played_game_by_node(state, set(nodes))
-    scale = len(nodes) / (sum(shares.values()) or 1.0)
-    players = {game: [node for node in nodes if played.get(node) == game] for game in games}
+    last_games = _last_played_game_by_node(state, set(nodes))
+    nodes_per_share = len(nodes) / (sum(shares.values()) or 1.0)
+    nodes_by_game = {game: [node for node in nodes if last_games.get(node) == game] for game in games}
 
     def surplus(game: str) -> float:
-        return len(players[game]) - scale * shares[game] if players[game] else -float("inf")
+        """How many machines a game has beyond its share. A game without any is furthest behind."""
+        return len(nodes_by_game[game]) - nodes_per_share * shares[game] if nodes_by_game[game] else -float("inf")
 
     for node in nodes:
-        if played.get(node) not in players:
-            players[min(games, key=surplus)].append(node)
+        if last_games.get(node) not in nodes_by_game:
+            nodes_by_game[min(games, key=surplus)].append(node)
 
     # Move machines only while the imbalance is large, since each move loses unfinished games.
-    while donors := [game for game in games if len(players[game]) > 1]:
+    while donors := [game for game in games if len(nodes_by_game[game]) > 1]:
         ahead = max(donors, key=surplus)
         behind = min(games, key=surplus)
         if surplus(ahead) - surplus(behind) <= IMBALANCE:
             break
-        players[behind].append(players[ahead].pop())
-    return {node: (game,) for game in games for node in players[game]}
+        nodes_by_game[behind].append(nodes_by_game[ahead].pop())
+    return {node: (game,) for game in games for node in nodes_by_game[game]}
 
 
 def _last_played_game_by_node(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:

@@ -104,9 +104,10 @@ def _queue_missing_helpers(state: ClusterState, settings: Settings, run: Job, pa
     if _prohibited_reason(state, settings, plan.engine, run.node):
         return Decision()
 
-    taken = {task.rank for job, task in group if job.status not in FAILURES}
-    vacant = (rank for rank in range(1, plan.machines) if rank not in taken)
-    numbered = zip(vacant, range(len(group), HELPERS_MAX), strict=False)
+    taken_ranks = {task.rank for job, task in group if job.status not in FAILURES}
+    vacant_ranks = (rank for rank in range(1, plan.machines) if rank not in taken_ranks)
+    # Each helper gets a serial number. Once HELPERS_MAX are used up, vacant ranks stay vacant.
+    numbered = zip(vacant_ranks, range(len(group), HELPERS_MAX), strict=False)
     return Decision(tuple(_enqueue_helper(run, pace, plan, rank, number) for rank, number in numbered))
 
 

@@ -13,11 +13,13 @@ from managers.state.reducers.apply_command import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 
-GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each sample twice at 32 simulations
+# One GPU in this many may train, which is enough to draw each sample twice if selfplay uses 32 simulations.
+GPUS_PER_SHARE = 5
 GPUS_PER_RUN = 2  # GPUs that the cluster needs for each concurrent run, so that at least half of them only play
 GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
-SHARE_S = 90.0  # work that justifies one more machine; with much less, a helper would mostly be starting
+# A run gets one machine for each such period of work; with much less, a helper would spend most of its time starting.
+SHARE_S = 90.0
 
 
 def mark_silent_as_draining(state: ClusterState, silent: Collection[str]) -> ClusterState:
@@ -67,12 +69,14 @@ def diloco_group_size(state: ClusterState, settings: Settings, job: Job, alone_s
     machines_max = diloco_machines_max(state, settings, job_devices_max(job.task))
     if machines_max == 1 or settings.training.machines != "auto":
         return machines_max
+
+    # Size the group by the amount of work, within the traffic budget for exchanging weights.
     learner = state.learner(job.game)
     runs = active_run_count(state, settings)
     net = learner.nets.get(learner.player or "")
-    wanted = max(1, min(machines_max, ceil(alone_s / SHARE_S)))
+    wanted_machines = max(1, min(machines_max, ceil(alone_s / SHARE_S)))
     run_s = max(min_new_net_interval_s(state, job.game), min(alone_s, RUN_S))
-    return min(wanted, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
+    return min(wanted_machines, 1 + affordable_helpers(state, 0 if net is None else net.size_bytes, run_s, runs))
 
 
 def rank_helper_nodes(state: ClusterState, settings: Settings, job: Job) -> list[str]:

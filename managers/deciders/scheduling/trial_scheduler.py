@@ -24,9 +24,10 @@ from ringrift_core.config.schema import Settings
 TRIAL_PRIORITY = 55  # above selfplay, below all other work of the learning loop
 TRIAL_ATTEMPTS = 6  # with backoff, this many attempts outlast the restart of a node that has a net's only copy
 SHARES_MAX = 0.5  # limit on the shares of concurrent experiments together; later ones wait
-# Factor on the planned time until a trial is measured, so that few are half done when the budget ends.
+# Until a trial has been measured, assume this multiple of its planned time, so that few trials are unfinished when the
+# budget runs out.
 ESTIMATE_MARGIN = 4.0
-ROUNDING = 1e-9
+ROUNDING = 1e-9  # tolerance for floating-point errors in shares
 OUT_OF_BUDGET = "the budget allows no further trial"
 
 
@@ -36,10 +37,13 @@ def decide_experiments(
     """The next steps of all experiments. `unfit` nodes get no jobs; the results of `withdrawn` guests do not count."""
     commands = list[CommandPayload]()
     for experiment in admitted_experiments(state):
-        if suspects := sorted({result.node for result in experiment.results.values() if result.node in withdrawn}):
-            commands += [DiscardNodeTrials(experiment=experiment.id, node=node) for node in suspects]
+        if withdrawn_nodes := sorted(
+            {result.node for result in experiment.results.values() if result.node in withdrawn}
+        ):
+            commands += [DiscardNodeTrials(experiment=experiment.id, node=node) for node in withdrawn_nodes]
             continue
 
+        # Measure the cost so far, and end the experiment if it is complete, has failed or is out of budget.
         jobs = state.jobs.active_trials(experiment.id)
         last_usage = experiment.usage
         slots = cluster_trial_slots(state, settings, {*unfit, *withdrawn}, needs_gpu=experiment.plan.design.needs_gpu)
@@ -53,11 +57,12 @@ def decide_experiments(
         if is_due or (usage.busy, usage.slots) != (last_usage.busy, last_usage.slots):
             commands.append(ReportExperimentSlots(experiment=experiment.id, busy=usage.busy, slots=usage.slots))
 
+        # Queue as many trials as both the experiment's share and its budget allow.
         new_trials = sum(isinstance(payload, Enqueue) for payload in commands)
         other_trials = len(state.jobs.active_trials()) + new_trials - len(jobs)
-        vacant = _concurrent_trials_max(experiment, usage, other_trials) - len(jobs)
-        wanted = min(vacant, _affordable_trials(experiment, jobs, usage, now))
-        commands += _queue_trials(state, experiment, jobs, max(0, wanted))
+        vacant_slots = _concurrent_trials_max(experiment, usage, other_trials) - len(jobs)
+        trial_count = min(vacant_slots, _affordable_trials(experiment, jobs, usage, now))
+        commands += _queue_trials(state, experiment, jobs, max(0, trial_count))
     return Decision(tuple(commands))
 
 
@@ -122,25 +127,25 @@ def _concurrent_trials_max(experiment: Experiment, usage: ExperimentSlotUsage, o
     saved_s = share * usage.capacity_s - usage.used_s
     excess_s = (whole_slots + 1 - quota) * expected_trial_s(experiment)
     has_extra = quota - whole_slots > ROUNDING and (saved_s >= excess_s / 2 or not (whole_slots or experiment.results))
-    spare = usage.slots if share == 1 else max(1, usage.slots - 1)  # the loop's runs and gauntlets keep a slot
-    return min(whole_slots + has_extra, spare - other_trials)
+    spare_slots = usage.slots if share == 1 else max(1, usage.slots - 1)  # the loop's runs and gauntlets keep a slot
+    return min(whole_slots + has_extra, spare_slots - other_trials)
 
 
 def _affordable_trials(experiment: Experiment, jobs: Sequence[Job], usage: ExperimentSlotUsage, now: float) -> int:
     """How many more trials the budget is expected to cover; the first one always gets its chance."""
     trial_s = expected_trial_s(experiment) * (1.0 if experiment.results else ESTIMATE_MARGIN)
     committed_s = sum(max(0.0, trial_s - (now - (job.started_at or now))) for job in jobs)
-    covered = floor((experiment.plan.budget_s - usage.used_s - committed_s) / trial_s)
-    return max(covered, 0 if jobs or experiment.results else 1)
+    covered_trials = floor((experiment.plan.budget_s - usage.used_s - committed_s) / trial_s)
+    return max(covered_trials, 0 if jobs or experiment.results else 1)
 
 
 def _queue_trials(state: ClusterState, experiment: Experiment, jobs: Sequence[Job], count: int) -> Iterator[Enqueue]:
     design = experiment.plan.design
-    taken = {*experiment.results, *(job.task.number for job in jobs if job.task.kind == "trial")}
-    for number in [number for number in range(design.trials) if number not in taken][:count]:
+    taken_numbers = {*experiment.results, *(job.task.number for job in jobs if job.task.kind == "trial")}
+    for number in [number for number in range(design.trials) if number not in taken_numbers][:count]:
         total = state.learner(design.game).total_data
         seed = derive_seed(f"trial/{design.seed}", number)
-        shared = {"seed": seed, "rows_made": total.rows, "games_made": total.games}
-        runs = tuple(run.model_copy(update=shared) for run in design.runs)
+        shared_fields = {"seed": seed, "rows_made": total.rows, "games_made": total.games}
+        runs = tuple(run.model_copy(update=shared_fields) for run in design.runs)
         task = TrialTask(**dict(design) | {"runs": runs}, experiment=experiment.id, number=number)
         yield Enqueue(task=task, priority=TRIAL_PRIORITY, attempts_max=TRIAL_ATTEMPTS)

@@ -122,7 +122,7 @@ class GpuAllocator:
             return task.kind == "gauntlet" and any(ledger.gpu.exclusive and ledger.grants for ledger in ledgers)
         if task.sized_for is not None:
             return task.sized_for == "gpu"
-        # The leader will not replace this run by a smaller one, so the wait must end.
+        # The leader never replaces a run without `sized_for` by a smaller one for CPUs, so limit the wait.
         return any(ledger.has_cuda for ledger in ledgers) and now - self._refused_at < GPU_WAIT_S
 
     def get(self, job: str) -> GpuGrant | None:
@@ -140,14 +140,14 @@ class GpuAllocator:
         slots = self._slots(len(ledgers))
         preemptible = preemptible and kind == "selfplay"
         candidates = [ledger for ledger in ledgers if ledger.can_admit(kind, slots, now)]
-        limit = self._selfplay_max() if preemptible else None
-        if limit is not None:
-            fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < limit
+        selfplay_limit = self._selfplay_max() if preemptible else None
+        if selfplay_limit is not None:
+            fits_host = sum(grant.kind == "selfplay" for grant in self._grants.values()) < selfplay_limit
             candidates = [ledger for ledger in candidates if fits_host and ledger.needs_more_selfplay(now)]
 
         def penalties(ledger: GpuLedger) -> tuple[float, ...]:
-            is_short = ledger.free_bytes() < required_gpu_bytes(kind)
-            return ledger.is_training, is_short, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
+            lacks_memory = ledger.free_bytes() < required_gpu_bytes(kind)
+            return ledger.is_training, lacks_memory, len(ledger.grants), -(ledger.gpu.memory_free_bytes or 0)
 
         if count > 1 and not all(cuda_device_id(ledger.gpu).startswith(WHOLE_GPU_PREFIX) for ledger in candidates):
             count = 1  # slices of a GPU cannot train together
@@ -213,6 +213,7 @@ class GpuAllocator:
                 self._refused_at = inf
 
     def _record_device_failure(self, job: str, grant: GpuGrant) -> None:
+        """React to a GPU error by its likely cause: selfplay's memory, the use of several GPUs, or the GPU."""
         ledgers = [self._ledgers[gpu.index] for gpu in grant.gpus]
         is_beside_selfplay = any(other is not grant for ledger in ledgers for other in ledger.preemptible_grants)
         if grant.out_of_memory and is_beside_selfplay:
@@ -262,11 +263,11 @@ class GpuAllocator:
 
         fits = True
         for ledger in ledgers:
-            is_short = ledger.free_bytes(job) < required_gpu_bytes(kind)
+            lacks_memory = ledger.free_bytes(job) < required_gpu_bytes(kind)
             is_alone = len(ledger.grants) == 1
             if kind == "training":
-                ledger.is_low_on_memory = is_short and is_alone
-            fits &= not is_short and (is_alone or not ledger.gpu.exclusive)
+                ledger.is_low_on_memory = lacks_memory and is_alone
+            fits &= not lacks_memory and (is_alone or not ledger.gpu.exclusive)
         return fits
 
     def _refresh_ledgers(self) -> list[GpuLedger]:
@@ -307,5 +308,5 @@ def describe_device_mismatch(granted: str, device: str) -> str:
             f"it was granted {granted} but is running on CPU cores: install a CUDA build of PyTorch that supports "
             "this machine's driver; `python -c 'import torch; torch.cuda.init()'` shows what is missing"
         )
-    # CUDA may give a slice the UUID of its GPU
+    # CUDA may report a MIG slice under the UUID of its whole GPU, so only whole GPUs are compared.
     return f"it was granted {granted} but is running on {device}" if granted.startswith(WHOLE_GPU_PREFIX) else ""

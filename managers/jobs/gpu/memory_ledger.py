@@ -19,11 +19,11 @@ PROCESS_BYTES = GIB  # GPU memory of a process that only evaluates positions; it
 TRAINING_BYTES_MIN = 3 * GIB  # enough to train any net, if need be by splitting its batches
 WEIGHT_COPIES = 6  # the net, its average, gradients, DDP's buckets and AdamW's two moments
 ACTIVATION_BYTES = 10  # per sample, cell, channel and block, in 16 bits, with the padding of hex boards and some slack
-OUTER_BLOCKS = 2  # the inputs and the heads take as much as this many blocks
+OUTER_BLOCKS = 2  # the input layer and the heads need as much memory as this many blocks
 COOLDOWN_S = 300.0  # how long a GPU is avoided after a failure; doubles while training keeps failing there
 COOLDOWN_MAX_S = 3600.0
 PROBE_S = 5.0  # delay until a probe shows the memory of an ended process as free
-FULL_PERCENT = 95.0
+FULL_PERCENT = 95.0  # the utilization at which a GPU counts as fully loaded
 FULL_S = 10.0  # how long a full GPU still counts as full, since its load dips with each new net
 SELFPLAY_MIN = 3  # this many processes start regardless of the load, which may come from a run or another program
 STARTING_MAX = 4  # limit on selfplay processes whose load and memory no probe has seen yet
@@ -44,9 +44,9 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
         return TRAINING_BYTES_MIN
     cells = len(geometry.list_cells(SHAPES[ConfigKey.parse(task.game).board_type]))
     samples = task.batch // max(1, min(gpus, job_devices_max(task)))
-    activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
-    weights = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
-    return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)
+    activation_bytes = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
+    weight_bytes = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
+    return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weight_bytes + activation_bytes)
 
 
 @dataclass(slots=True)
@@ -131,7 +131,8 @@ class GpuLedger:
             return False
 
         if kind == "selfplay":
-            reserve = self.reserve_bytes if self.grants else 0  # a small GPU still plays between runs
+            # The first process ignores the training reserve, so that a small GPU still plays between runs.
+            reserve = self.reserve_bytes if self.grants else 0
             is_exclusive = self.gpu.exclusive or any(grant.is_exclusive for grant in self.grants.values())
             has_slot = len(self.grants) < (1 if is_exclusive else slots)
             return has_slot and self.free_bytes() >= PROCESS_BYTES + reserve
@@ -147,8 +148,8 @@ class GpuLedger:
         if kind != "training" and matches and (matches + 1) * PROCESS_BYTES > spare_bytes:
             return False
 
-        may_get_more = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
-        return self.free_bytes() >= required_gpu_bytes(kind) or may_get_more
+        may_gain_memory = bool(self.preemptible_grants) or now - self.released_at < PROBE_S
+        return self.free_bytes() >= required_gpu_bytes(kind) or may_gain_memory
 
     def needs_more_selfplay(self, now: float) -> bool:
         """Return whether one more selfplay process would get more work out of this GPU."""
@@ -169,7 +170,8 @@ class GpuLedger:
     def record_probe(self, gpu: Gpu, now: float) -> None:
         """Record the latest probe."""
         self.gpu = gpu
-        if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:  # paused selfplay hides its load
+        # Selfplay pauses during training, so the probe would underestimate its load.
+        if self.is_training or (gpu.busy_percent or 0.0) >= FULL_PERCENT:
             self.full_at = now
 
     def reserve_training_memory(self, wanted_bytes: int) -> None:
@@ -186,6 +188,7 @@ class GpuLedger:
         elif (free_bytes := self.free_bytes(process)) >= wanted_bytes:
             return True
         elif any(grant.revoked for grant in selfplay_grants) or now - self.released_at < PROBE_S:
+            # Memory is being freed already. Wait until a probe shows it before revoking more.
             return False
         else:
             surplus_count = ceil((wanted_bytes - free_bytes) / PROCESS_BYTES)
@@ -195,7 +198,10 @@ class GpuLedger:
         return not surplus
 
     def record_failure(self, kind: str, now: float) -> None:
-        """Start a cooldown after a process has failed on the GPU. Only a failed run keeps runs away."""
+        """Start a cooldown after a process has failed on the GPU.
+
+        It applies to training only if training has failed.
+        """
         self.cooldown_until = now + COOLDOWN_S
         if kind == "training" and now >= self.training_cooldown_until:
             self.training_cooldown_until = now + self.training_cooldown_s

@@ -77,11 +77,11 @@ class SelfplayGpuPool:
 
     def _rebalance_gpus(self, now: float) -> None:
         """Grant GPUs so that all configurations have about the same share of their processes on one."""
-        assigned = Counter(self._games.values())
-        playing = Counter(game for name, game in self._games.items() if self.grants.get(name))
+        process_counts = Counter(self._games.values())
+        granted_counts = Counter(game for name, game in self._games.items() if self.grants.get(name))
 
         def share(process: str) -> float:
-            return playing[self._games[process]] / assigned[self._games[process]]
+            return granted_counts[self._games[process]] / process_counts[self._games[process]]
 
         waiting = [name for name in self._games if not self.grants.get(name)]
         while waiting:
@@ -89,7 +89,7 @@ class SelfplayGpuPool:
             if not self.grants.try_allocate(neediest, "selfplay"):
                 break
             waiting.remove(neediest)
-            playing[self._games[neediest]] += 1
+            granted_counts[self._games[neediest]] += 1
         self._uses_cores = self.grants.should_spill_to_cpu
 
         # While processes wait, periodically take a GPU from the configuration with the largest share.
@@ -160,10 +160,13 @@ class PooledSelfplayProcess:
                     child_exit = await self.wait()
                     if not self._is_moving:
                         return
+
+                    # The process has exited only to change its placement, so it returns to standby.
                     self._child = None
                     self._exit = replace(self._exit, cpu_s=child_exit.cpu_s)
                     reported_at = -inf
                     self._pool.requeue_if_revoked(self.name)
+
                 if clock() - reported_at >= REPORT_EVERY_S:
                     reported_at = clock()
                     yield {"event": "progress", **self._totals, "standby": 1}
@@ -197,6 +200,7 @@ class PooledSelfplayProcess:
         return replace(usage, cpu_s=usage.cpu_s + self._exit.cpu_s)
 
     async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
+        """Yield the reports of one launch, with the counts of earlier launches added."""
         earlier_totals = self._totals
         watcher = asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
@@ -207,7 +211,9 @@ class PooledSelfplayProcess:
                     }
                     self._totals = earlier_totals | counts
                     yield {**report, **counts, "event": "progress" if self._is_moving else event, "standby": 0}
-                elif event != "device" or self._has_same_placement():  # else it would be compared with the next grant
+                elif event != "device" or self._has_same_placement():
+                    # A `device` report of an outdated placement is dropped, or it would be compared with the next
+                    # grant.
                     yield report
         finally:
             watcher.cancel()

@@ -35,8 +35,11 @@ class GpuSlowModeTracker:
         """Record any report of a job that runs on a GPU."""
         now = self._monotonic()
         kind = str(report.get(FALLBACK_EVENT))
+
+        # Forget expired fallbacks. Any report of a job keeps that job's fallbacks from expiring.
         recent = {key: at for key, at in self._reported_at.items() if now - at < LINGER_S}
         self._reported_at = {key: now if key[1] == job else at for key, at in recent.items()}
+
         if report.get("event") == FALLBACK_EVENT and kind in REMEDIES:
             self._reported_at[kind, job] = now
             message = f"job {job} is not using its GPU at full speed"

@@ -91,9 +91,9 @@ class LocalJobProcess:
         """Stop the job's processes. The first cause that was given is the one in the job's JobExit."""
         if not self.is_ending:
             self._end_cause = cause, reason
-        for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):
+        for signal_number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, REAP_S)):
             if wait_s > 0:
-                self.group.signal(number)
+                self.group.signal(signal_number)
                 await asyncio.wait([self._ended], timeout=wait_s)
             if self._ended.done():
                 return
@@ -105,16 +105,16 @@ class LocalJobProcess:
 
     async def monitor_until_exit(self, clear: Callable[[], Awaitable[None]]) -> None:
         """Read the job's output until it has ended, call `clear` to remove its record, then publish its JobExit."""
-        pumps = [asyncio.create_task(self._read_stdout()), asyncio.create_task(self._read_stderr())]
+        readers = [asyncio.create_task(self._read_stdout()), asyncio.create_task(self._read_stderr())]
         try:
             process_exit = await self.exited
             self._queue.lift_limit()
-            await asyncio.wait(pumps, timeout=DRAIN_S)
+            await asyncio.wait(readers, timeout=DRAIN_S)
         finally:
             self.group.signal(signal.SIGKILL)
-            for pump in pumps:
-                pump.cancel()
-            await asyncio.gather(*pumps, return_exceptions=True)
+            for reader in readers:
+                reader.cancel()
+            await asyncio.gather(*readers, return_exceptions=True)
 
         await clear()
         cpu_s = max(process_exit.cpu_s, self._usage.cpu_s)

@@ -233,7 +233,7 @@ class LocalLauncher:
             await child.monitor_until_exit(partial(self._run_in_io_thread, remove_record))
         finally:
             child.publish_exit_if_missing()
-            del self._children[child.name]  # before those that wait for its end continue
+            del self._children[child.name]  # remove it before the tasks that wait for its end resume
 
     async def _run_watchdog(self) -> None:
         """End jobs that take too much memory or show no sign of work."""

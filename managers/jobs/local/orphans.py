@@ -122,16 +122,16 @@ def _is_copied_folder(folder: Path, record: JobPidRecord) -> bool:
 def _terminate_processes(records: list[JobPidRecord], grace_s: float) -> dict[str, set[int]]:
     """Stop the processes of these records, and return the ids of all that were found, by mark."""
     pids_by_mark: dict[str, set[int]] = {record.mark: set() for record in records}
-    numbers = [signal.SIGTERM] + [signal.SIGKILL] * (ROUNDS - 1)
-    for number in numbers if records else []:
+    signal_numbers = [signal.SIGTERM] + [signal.SIGKILL] * (ROUNDS - 1)
+    for signal_number in signal_numbers if records else []:
         processes = _find_live_processes(records)
         if not processes:
             break
         for mark, marked in processes.items():
             pids_by_mark[mark] |= {process.pid for process in marked}
         targets = [process for marked in processes.values() for process in marked]
-        _signal_groups(targets, number)
-        wait_for_exit(targets, grace_s if number == signal.SIGTERM else END_S / ROUNDS)
+        _signal_groups(targets, signal_number)
+        wait_for_exit(targets, grace_s if signal_number == signal.SIGTERM else END_S / ROUNDS)
     return pids_by_mark
 
 

@@ -69,7 +69,9 @@ class ProcessGroup:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                process_group=0,  # in its own session, nice has no effect (ringrift_core/system/cpu_priority.py)
+                # A new group but not a new session, in which nice would have no effect
+                # (ringrift_core/system/cpu_priority.py).
+                process_group=0,
             )
         except OSError as error:
             reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
@@ -164,11 +166,11 @@ def sample_job_usage(leaders: Sequence[int]) -> dict[int, ProcessUsage]:
 
     Reads no memory of the processes (command lines, environments), because a stuck process can block that.
     """
-    rows = []
+    process_table = []
     for pid in psutil.pids():
         with suppress(psutil.Error, OSError):
-            rows.append((pid, psutil.Process(pid).ppid(), os.getpgid(pid)))
-    return {leader: _sum_usage(find_job_pids(leader, rows)) for leader in leaders}
+            process_table.append((pid, psutil.Process(pid).ppid(), os.getpgid(pid)))
+    return {leader: _sum_usage(find_job_pids(leader, process_table)) for leader in leaders}
 
 
 def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
@@ -180,12 +182,12 @@ def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]
         if group == leader:
             job_pids.add(pid)
 
-    todo = list(job_pids)
-    while todo:
-        for child in children.get(todo.pop(), ()):
+    unvisited_pids = list(job_pids)
+    while unvisited_pids:
+        for child in children.get(unvisited_pids.pop(), ()):
             if child not in job_pids:
                 job_pids.add(child)
-                todo.append(child)
+                unvisited_pids.append(child)
     return job_pids
 
 

@@ -52,7 +52,7 @@ ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]  # 128 random bits
 PublicKey = Annotated[str, Field(pattern="^([A-Za-z0-9_-]{42}[AEIMQUYcgkosw048])?$")]
 Address = Annotated[str, Field(pattern=r"^(\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9._-]{1,253}):[0-9]{1,5}$")]  # HOST:PORT
 IpAddress = Annotated[str, Field(pattern="^[0-9a-f:.]{0,45}$")]  # "": none
-Stem = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # of a stored match or gauntlet
+Stem = Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # identifies a stored file by the first 16 digits of its digest
 Name = Annotated[str, Field(min_length=1, max_length=200)]  # of a node, a client, a role, a job
 Text = Annotated[str, AfterValidator(truncate)]
 Count = Annotated[int, Field(ge=0, lt=1 << 62)]

@@ -148,9 +148,11 @@ def require_unfinished_trial(experiments: Experiments, task: TrialTask) -> None:
 def add_trial_result(experiment: Experiment, job: Job, number: int, outcome: TrialOutcome, now: float) -> Experiment:
     """Store the result of a trial; CommandRefused unless it has exactly the planned games."""
     design = experiment.plan.design
-    shape = (ConfigKey.parse(design.game).players + 1, design.blocks)
-    variants = len(design.players) - 1
-    if [(len(counts), sum(counts)) for counts in outcome.counts] != [shape] * variants:
+    # Each variant reports in how many blocks it won 0, 1, .. `players` games. These counts must add up to the planned
+    # blocks.
+    expected_shape = (ConfigKey.parse(design.game).players + 1, design.blocks)
+    variant_count = len(design.players) - 1
+    if [(len(counts), sum(counts)) for counts in outcome.counts] != [expected_shape] * variant_count:
         raise CommandRefused(RefusalCode.WRONG_TRIAL_GAMES, job=job.id)
     result = TrialResult(job=job.id, node=job.node or "", took_s=now - (job.started_at or now), outcome=outcome)
     return experiment.model_copy(update={"results": {**experiment.results, number: result}})

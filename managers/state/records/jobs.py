@@ -23,6 +23,7 @@ from ringrift_core.config.field_types import NetSize
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended
 LOSSES_MAX = 20  # a job that has lost more nodes than this is given up, because it may be what kills them
+# Field values that clear why a job's previous attempt ended.
 NO_REASON = {"reason": "", "cause": None, "exhausted_node": None}
 
 
@@ -49,7 +50,7 @@ class JobEndCause(StrEnum):
     GAMES_LOST = "games_lost"
 
 
-# A command may name these; only the state finds that a node is lost
+# The causes that a command may report. Reducers set the others, for example when a node is lost.
 ReportedCause = Literal[JobEndCause.OUT_OF_MEMORY, JobEndCause.SLOW_GROUP]
 ASSIGNED = frozenset({JobStatus.LEASED, JobStatus.RUNNING})
 
@@ -155,7 +156,7 @@ def enqueue(jobs: JobTable, job: Job) -> JobTable:
     """Add a new job; CommandRefused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
-    # Selfplay has thousands of jobs, so it is not searched.
+    # Selfplay jobs are never duplicates, so skip the search through thousands of them.
     others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.active_for_game(job.game, job.kind)
     duplicate = next((other for other in others if is_same_work(other.task, job.task)), None)
     if duplicate is not None:
@@ -206,7 +207,7 @@ def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
 
 
 def record_solo_time(jobs: JobTable, job: str, fence: int, pace: SoloTrainingTime) -> JobTable:
-    """Store the pace of a training run: once, and in a contest again for the larger net."""
+    """Store a run's measured pace. A second report is accepted only for the larger net of a contest."""
     run = require_assigned(jobs, job, fence)
     if not isinstance(run.task, tasks.TrainingTask):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=job)
@@ -251,7 +252,7 @@ def revoke_node_leases(
     lost_jobs = [job for job in jobs.on(node) if job.session < session]
     for job in lost_jobs:
         losses = job.losses + 1
-        # The parent of an optional job does without it.
+        # A gauntlet or a run can finish without its parts or child jobs, so these are not retried.
         is_optional = isinstance(job.task, tasks.GauntletPartTask | tasks.TrainingChildTask)
         if losses > LOSSES_MAX or is_optional:
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
@@ -331,6 +332,8 @@ def _orphan_reason(jobs: JobTable, task: tasks.TrainingChildTask, *, is_assigned
         is_aborted = task.run in jobs.finished and jobs.finished[task.run].status is not JobStatus.SUCCEEDED
         may_continue = isinstance(task, tasks.RivalTrainingTask) and is_assigned and not is_aborted
         return "" if may_continue else f"{task.run} has ended"
+
+    # A helper is tied to one assignment of its run, and to the net that the run is training.
     if not isinstance(task, tasks.TrainingHelperTask):
         return ""
     if run.pace is None or run.fence != task.run_fence:

@@ -7,7 +7,7 @@ from pydantic import Field, model_validator
 from managers.state.records.base import Count, Digest, Game, Name, StateRecord, Time
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEstimate, ExpertName
 
-LINKS_MAX = 2
+LINKS_MAX = 2  # most former champions that one rating job plays against
 
 
 class RatingLink(StateRecord, EloEstimate):

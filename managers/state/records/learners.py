@@ -39,7 +39,7 @@ from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration
 REIGNS_MAX = 200
-# Most nodes whose data is counted; those that left are kept, or their games would count as new again.
+# Most nodes whose games are counted. Former members keep their entries, or their games would count as new again.
 COUNTED_MAX = 10_000
 BLOCKS_MAX = 5_000  # canary blocks of a reign that are remembered
 ROLLBACKS_MAX = 1_000
@@ -90,7 +90,7 @@ class NetRecord(StateRecord):
     evaluations: Count
     job: Name | None  # the training that made it; None: supplied by a person
     status: NetStatus = NetStatus.CANDIDATE
-    gauntlet: Stem | None = None  # the stored result
+    gauntlet: Stem | None = None  # the stem of the result file of its latest gauntlet
     against: Digest | None = None  # the champion that it played in that gauntlet
     reason: Text = ""  # the message of its gauntlet or rollback; show it with `net_status_reason`
     aborted: AbortedGauntlet | None = field_added_in_schema(2, None)  # cleared by the next gauntlet or a rollback
@@ -110,7 +110,7 @@ class Reign(StateRecord):
     at: Time
     kind: Literal["gate", "manual", "rollback", "bundled"]  # "bundled" needs schema 3
     replaced: Digest | None
-    evidence: Stem | None
+    evidence: Stem | None  # the stem of the result file of the gauntlet that led to the promotion
     reason: Text
     elo: Elo | None = None  # its rating on the old scale when the reign began
     # Search version of `elo`, and of the reign's baselines and canary games.
@@ -151,7 +151,7 @@ class ChampionGauntletBaseline(StateRecord):
     """The champion's result against one opponent in the gauntlet that it was promoted by."""
 
     opponent: Digest
-    blocks: tuple[Count, ...]  # in how many blocks it won 0, 1, .. P games
+    blocks: tuple[Count, ...]  # entry k is the number of blocks in which the champion won exactly k games
 
 
 class SelfplayCount(StateRecord):
@@ -193,10 +193,11 @@ class Learner(StateRecord):
     canary_at: Time | None = None  # when the latest canary job was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person reviews them; "": they are not
-    ratings: tuple[tasks.AgentRating, ...] = ()  # on the old scale
+    # On the old scale: a joint fit over all stored games, used until the first rating on the ladder.
+    ratings: tuple[tasks.AgentRating, ...] = ()
     rated_at: Time | None = None
     rated_search: SearchVersion = field_added_in_schema(2, 1)  # search version of all `ratings`
-    search_gain: Elo = field_added_in_schema(2, 0.0)  # what the champion gained when `rated_search` last changed
+    search_gain: Elo = field_added_in_schema(2, 0.0)  # Elo that the champion gained when `rated_search` last changed
     tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/counters.py)
     sync_override: NetSyncStrategyOverride | None = field_added_in_schema(2, None)  # only the latest is kept
     history: RunHistory = field_added_in_schema(2, ())
@@ -215,7 +216,10 @@ class Learner(StateRecord):
 
     @property
     def player(self) -> str | None:
-        """The net that plays selfplay and is trained further: the current one, unless it has proved a disaster."""
+        """The net that plays selfplay and is trained further.
+
+        This is the current net, or the champion if the current net is far weaker than it (DISASTER_ELO).
+        """
         return self.champion if self._is_current_net_a_disaster else self.current
 
     @property
@@ -319,7 +323,7 @@ def update_data_count(learner: Learner, node: str, count: SelfplayCount) -> Lear
 
 
 def write_off_lost_games(learner: Learner, task: tasks.TrainingTask, available: SelfplayCount) -> Learner:
-    """Write off the new games that a run was queued for, except those that are `available`."""
+    """Mark the new games that a run was queued for as lost, except those that are still `available`."""
     total = learner.total_data
     games = min(task.games_made, total.games) - learner.trained_games - available.games
     rows = min(task.rows_made, total.rows) - learner.trained_rows - available.rows
@@ -486,8 +490,8 @@ def add_canary_results(
     learner = replace_ratings(learner, outcome.ratings, task.search, at)
     if task.model != learner.champion:
         return learner
-    seen = tuple(TimestampedCanaryResults(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
-    return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
+    new_results = tuple(TimestampedCanaryResults(at=at, node=node, **blocks.model_dump()) for blocks in outcome.blocks)
+    return learner.model_copy(update={"seen": (*learner.seen, *new_results)[-BLOCKS_MAX:]})
 
 
 def count_canary_job_games(
@@ -500,8 +504,8 @@ def count_canary_job_games(
     if task.model != learner.champion:
         return learner
     games = task.games * len(task.opponents)
-    job = CanaryJobGameCounts(at=at, node=node, games=games, failed=games if failed else 0)
-    return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
+    job_counts = CanaryJobGameCounts(at=at, node=node, games=games, failed=games if failed else 0)
+    return learner.model_copy(update={"job_games": (*learner.job_games, job_counts)[-BLOCKS_MAX:]})
 
 
 def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], search: int, at: float) -> Learner:
@@ -537,10 +541,10 @@ def require_net(learner: Learner, sha256: str) -> NetRecord:
 def with_net(learner: Learner, net: NetRecord) -> Learner:
     """Add or change a net; beyond NETS_MAX the oldest nets that are not in use are forgotten."""
     nets = {**learner.nets, net.sha256: net}
-    needed = {learner.current, net.sha256, *(reign.sha256 for reign in learner.reigns)}
-    needed |= {other.sha256 for other in nets.values() if other.name or other.status is NetStatus.CANDIDATE}
-    spare = [sha256 for sha256 in nets if sha256 not in needed]
-    for sha256 in spare[: max(0, len(nets) - NETS_MAX)]:
+    nets_in_use = {learner.current, net.sha256, *(reign.sha256 for reign in learner.reigns)}
+    nets_in_use |= {other.sha256 for other in nets.values() if other.name or other.status is NetStatus.CANDIDATE}
+    unused_nets = [sha256 for sha256 in nets if sha256 not in nets_in_use]
+    for sha256 in unused_nets[: max(0, len(nets) - NETS_MAX)]:
         del nets[sha256]
     return learner.model_copy(update={"nets": nets})
 
@@ -551,6 +555,7 @@ def _require_champion(learner: Learner, expected: str | None) -> None:
 
 
 def _start_reign(learner: Learner, reign: Reign, baselines: tuple[ChampionGauntletBaseline, ...]) -> Learner:
+    """Append a reign, and reset everything that is counted per reign."""
     rating = learner.old_scale_rating(reign.sha256) if reign.search == learner.rated_search else None
     rated_reign = reign.model_copy(update={"elo": None if rating is None else rating.elo})
     return learner.model_copy(

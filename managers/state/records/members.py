@@ -175,10 +175,10 @@ def validate_and_sort_voters(
     for node in voters:
         if not require_member(members, node).raft_address:
             raise CommandRefused(RefusalCode.NO_RAFT_ADDRESS, node=node)
-    wanted = tuple(sorted(set(voters)))
-    if wanted == before:
+    sorted_voters = tuple(sorted(set(voters)))
+    if sorted_voters == before:
         raise CommandRefused(RefusalCode.NO_CHANGE)
-    return wanted
+    return sorted_voters
 
 
 def yield_role(roles: dict[str, RoleLease], name: str, node: str, session: int) -> dict[str, RoleLease]:

@@ -44,6 +44,6 @@ def search_adjusted_elo(learner: Learner) -> float | None:
     old_elo = old_reign.elo - (learner.search_gain if old_reign.search == learner.rated_search else 0.0)
     if not on_ladder:
         return old_elo
-    # The champion that has both ratings joins the scales.
+    # Add the gain on the ladder since the champion that has both ratings, or else since the first one on the ladder.
     joint_elo = ratings[old_reign.sha256].elo if old_reign.sha256 in ratings else on_ladder[0]
     return old_elo + on_ladder[-1] - joint_elo

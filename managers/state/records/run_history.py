@@ -18,7 +18,8 @@ RUNS_MAX = 256
 RECENT_RUNS = 16  # this many latest runs are never thinned out, because their gauntlets may be pending
 RUN_SAMPLES_MAX = 32  # most loss samples of one run
 SAMPLES_MAX = 1024  # most loss samples of all runs together
-LANDMARK_WEIGHT = 8  # how much wider a gap is accepted to keep a run that is rated or changed a hyperparameter
+# A landmark (a run that is rated, or changes the size or a hyperparameter) is this many times as costly to drop.
+LANDMARK_WEIGHT = 8
 LOSSES = ("total", "policy", "value")
 LOSS_MAX = 1e6
 
@@ -74,9 +75,13 @@ RunHistory = tuple[RunRecord, ...]
 def append_run(history: RunHistory, job: Job, curve: Sequence[LossSample], rated: Collection[str] = ()) -> RunHistory:
     """Add a training job that has succeeded; `rated` are the nets that have a rating on the ladder."""
     runs = [*history, _build_record(history[-1] if history else None, job, curve)]
+
+    # Drop the run that leaves the smallest gap, but never the first one or a recent one.
     if len(runs) > RUNS_MAX:
         droppable = range(1, len(runs) - RECENT_RUNS)
         del runs[min(droppable, key=lambda index: _thinning_cost(runs, index, rated))]
+
+    # Halve the longest loss curves until all fit. The newest run keeps its whole curve.
     while sum(len(run.curve) for run in runs) > SAMPLES_MAX:
         longest = max(range(len(runs) - 1), key=lambda index: len(runs[index].curve))
         halved_curve = runs[longest].curve[::-2][::-1]  # counted from the end, to keep the final loss

@@ -110,15 +110,15 @@ def add_revision(
     before = settings.select_values({*values, *unset})
     revision = SettingsRevision(origin=origin, at=at, reason=reason, before=before, after=dict(values))
     merged = {**settings.select_values(settings.values.keys() - set(unset)), **values}
-    changed = ClusterSettings(
+    new_settings = ClusterSettings(
         revision=origin.revision,
         values=merged,
         origins={key: origin if key in values else settings.origins[key] for key in merged},
         history=(*settings.history, revision)[-HISTORY_MAX:],
     )
-    if len(merged) > KEYS_MAX or len(changed.model_dump_json(include={"values"}).encode()) > VALUES_BYTES_MAX:
+    if len(merged) > KEYS_MAX or len(new_settings.model_dump_json(include={"values"}).encode()) > VALUES_BYTES_MAX:
         raise CommandRefused(RefusalCode.SETTINGS_TOO_LARGE, keys=KEYS_MAX, bytes=VALUES_BYTES_MAX)
-    return changed
+    return new_settings
 
 
 GameAction = Literal["add", "pause", "resume", "remove"]

@@ -27,7 +27,7 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
 WORLD_SIZE_MAX = 1024  # machines in a group
-VARIANTS_MAX = 8  # of an experiment
+VARIANTS_MAX = 8  # most variants in one experiment
 TRIALS_MAX = 64
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
@@ -51,8 +51,8 @@ class SelfplayTask(StateRecord):
     model: Model
     games: Count = 0
     sims: Annotated[int, Field(ge=0, le=100_000)]
-    cheap_sims: Annotated[int, Field(ge=0, le=100_000)] | None = None
-    full_share: Annotated[float, Field(gt=0, le=1)] | None = None
+    cheap_sims: Annotated[int, Field(ge=0, le=100_000)] | None = None  # simulations of a cheap search
+    full_share: Annotated[float, Field(gt=0, le=1)] | None = None  # share of decisions with a full search
     opening_max: Annotated[int, Field(ge=0, le=1000)] = 6
     drawn_decisions: Count = 20
     opponents: tuple[SelfplayOpponent, ...] = ()
@@ -64,10 +64,11 @@ class GauntletOptions(StateRecord):
     """How a candidate's gauntlet is played. The state itself queues it after a training run that has these options."""
 
     games: Annotated[int, Field(ge=1)] | None = None  # minimum per opponent
-    games_max: Annotated[int, Field(ge=1)] | None = None
-    random: Share = 0.85
+    games_max: Annotated[int, Field(ge=1)] | None = None  # maximum per opponent
+    random: Share = 0.85  # required win rate against this opponent, like the next two
     heuristic: Share = 0.60
     champion: Share = 0.50
+    # Games against the champion that decide whether the candidate becomes the current net.
     qualify_games: Annotated[int, Field(ge=2)] = 64
     anchors_max: Annotated[int, Field(ge=0, le=16)] = 2
     priority: Annotated[int, Field(ge=0, le=1000)] = 80
@@ -85,7 +86,7 @@ class TrainingTaskBase(StateRecord):
     size: Name | None = None  # the size of a new net, or the size to which the parent grows
     seed: Seed
     steps: Annotated[int, Field(ge=1, lt=1 << 31)]
-    rows_made: Count  # total when the job was queued; the next training counts its new samples from here
+    rows_made: Count  # total samples when the job was queued; the next run counts its new samples from here
     games_made: Count
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
     # Hyperparameters defines these two; they are repeated here to keep the order of the stored fields.
@@ -153,6 +154,7 @@ class GauntletTask(StateRecord):
     candidate: Digest
     champion: Digest | None
     anchors: tuple[Digest, ...] = ()
+    # Counts the gauntlets of this reign; later candidates are tested more strictly.
     candidate_number: Annotated[int, Field(ge=1)]
     seed: Seed
     form: GauntletOptions
@@ -322,7 +324,7 @@ class OpponentResult(StateRecord):
 class GauntletMatchup(OpponentResult):
     """The result against one opponent, as the state keeps it."""
 
-    blocks: tuple[Count, ...] = ()  # in how many blocks the candidate won 0, 1, .. P games
+    blocks: tuple[Count, ...] = ()  # entry k is the number of blocks in which the candidate won exactly k games
 
 
 class AblationResult(StateRecord):

@@ -117,8 +117,8 @@ def apply(state: ClusterState, command: commands.CommandEnvelope) -> tuple[Clust
         result = refusal_result(state, RefusalCode.INTERNAL_ERROR)
 
     # Remember the result for retries, even if it is a refusal.
-    latest = ClientLastResult(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
-    answered = append_bounded(state.answered, command.client, latest, CLIENTS_MAX)
+    last_result = ClientLastResult(sequence=command.sequence, result=result.model_copy(update={"transitions": ()}))
+    answered = append_bounded(state.answered, command.client, last_result, CLIENTS_MAX)
     return change.state.model_copy(update={"answered": answered}), result
 
 
@@ -226,8 +226,8 @@ def _append_run_history(state: ClusterState, job: Job, curve: LossCurve) -> Lear
     learner = state.learner(job.game)
     if state.schema_version < RunRecord.SINCE:
         return learner
-    earlier = (other for other in state.jobs.finished.values() if other is not job)
-    history = learner.history or rebuild_history(earlier, job.game)
+    earlier_jobs = (other for other in state.jobs.finished.values() if other is not job)
+    history = learner.history or rebuild_history(earlier_jobs, job.game)
     return learner.model_copy(update={"history": append_run(history, job, curve, learner.ladder_ratings)})
 
 
@@ -237,6 +237,7 @@ def _add_candidate_and_gauntlet(
     if outcome.candidate in learner.nets:
         raise CommandRefused(RefusalCode.DUPLICATE_NET, net=outcome.candidate[:16])
     learner = learners.add_candidate(learner, outcome, parent=task.parent, job=job.id, at=change.now)
+    # Games that have arrived since this run was queued count as new for the next one.
     watermarks = {"trained_rows": task.rows_made, "trained_games": task.games_made, "trained_at": change.now}
     learner = learner.model_copy(update={**watermarks, "lost_rows": 0, "lost_games": 0})
     if task.gate is None:  # no gauntlet will make it the current net, from which the next training starts
@@ -268,7 +269,7 @@ def _fail_job(change: WorkingState, payload: commands.Fail) -> None:
 
     cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
     jobs = queue.fail(change.state.jobs, job.id, job.fence, payload.reason, change.now, cause=cause, retry_at=retry_at)
-    # Only after the last attempt: the nodes that hold the games may just be restarting.
+    # Write games off only after the last attempt, because the nodes that hold them may just be restarting.
     if payload.available is not None and isinstance(job.task, tasks.TrainingTask) and job.id not in jobs.active:
         change.set_learner(learners.write_off_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)

@@ -32,7 +32,7 @@ def _counter_name(state: ClusterState, learner: Learner, transition: StateTransi
         return f"promotion.{learner.current_reign.kind}"
     if transition.what is TransitionKind.CHAMPION_ROLLED_BACK and learner.rollbacks:
         return f"rollback.{learner.rollbacks[-1].trigger}"
-    job = state.jobs.finished.get(transition.job or "")  # a transition of an ended job is its end
+    job = state.jobs.finished.get(transition.job or "")  # a finished job has no transitions after the one that ended it
     if job is None or not transition.what.startswith("job_") or is_dry_run_gauntlet(job.task):
         return None
     if job.kind == "training":

@@ -1,6 +1,6 @@
-"""Schema 1 does not store who played a canary's games, but they have the time at which the node's job ended.
+"""Schema 1 does not store which node played a canary's games, so their time is matched with the end of a job.
 
-Games whose job the state has forgotten, and failed attempts that were retried, have no known player.
+Games whose job the state has forgotten, and failed attempts that were retried, have no known node.
 """
 
 from collections.abc import Mapping
@@ -11,14 +11,14 @@ from managers.state.schema1.traversal import map_learners
 
 
 def upgrade_state(state: ClusterState) -> ClusterState:
-    """Name the player of all canary games. Of jobs that ended at the same time, the first one counts."""
+    """Fill in the node that played each canary's games. Of jobs that ended at the same time, the first one counts."""
     canaries = (job for job in reversed(state.jobs.finished.values()) if job.kind == "canary")
-    players = {(job.game, job.ended_at): job.node for job in canaries if job.node is not None}
-    return map_learners(state, lambda learner: _set_canary_nodes(learner, players))
+    nodes_by_job_end = {(job.game, job.ended_at): job.node for job in canaries if job.node is not None}
+    return map_learners(state, lambda learner: _set_canary_nodes(learner, nodes_by_job_end))
 
 
 def downgrade_state(state: ClusterState) -> ClusterState:
-    """Drop the player of all canary games."""
+    """Drop the node from the records of all canary games."""
     return map_learners(state, lambda learner: _set_canary_nodes(learner, {}))
 
 

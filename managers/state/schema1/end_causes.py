@@ -109,7 +109,7 @@ def _is_out_of_memory(reason: str) -> bool:
 def _find_reporting_nodes(state: ClusterState) -> dict[str, str]:
     """Map each job to the node that last sent a command about it."""
     nodes = {}
-    for client in state.answered:  # the latest one last
+    for client in state.answered:  # oldest first, so that the latest client wins
         session, _, attempt = client.partition("/jobs/")
         if node := session.rpartition("/")[0]:
             nodes[attempt.rpartition("/")[0]] = node

@@ -115,6 +115,7 @@ def apply_command(state: ClusterState, command: CommandEnvelope) -> tuple[Cluste
             after = after.model_copy(update={"members": state.members})
         return after, result
 
+    # Origins depend on whether the cluster has rented recently, so decode them again if that changes.
     after, result = apply(state, command)
     if after.schema_version == 1 and _has_recent_renter(after) != _has_recent_renter(state):
         after = upgrade_state(_fold_tokens_into_tables(after))
@@ -149,15 +150,15 @@ def upgrade_state(state: ClusterState) -> ClusterState:
 
     roles = enumerate(state.roles.items())
     admin_entries = {name: (position, role) for position, (name, role) in roles if name.startswith(ADMIN_ROLE_PREFIX)}
-    former = set[str]().union(*(learner.data for learner in state.learners.values())) - members.keys()
-    rented = (name for name, node in (members | invitations).items() if node.origin is NodeTrustOrigin.RENTED)
+    former_nodes = set[str]().union(*(learner.data for learner in state.learners.values())) - members.keys()
+    rented_nodes = (name for name, node in (members | invitations).items() if node.origin is NodeTrustOrigin.RENTED)
     return state.model_copy(
         update={
             "members": members,
             "invitations": invitations,
             "view_tokens": view_tokens,
-            "former_members": {name: _decode_origin(name, is_renting=is_renting) for name in sorted(former)},
-            "unconfirmed_rentals": tuple(rented),
+            "former_members": {name: _decode_origin(name, is_renting=is_renting) for name in sorted(former_nodes)},
+            "unconfirmed_rentals": tuple(rented_nodes),
             "roles": {name: role for name, role in state.roles.items() if name not in admin_entries},
             "admin_token": _decode_admin_token(role for _, role in admin_entries.values()),
             "schema1_members": token_entries if state.schema_version == 1 else {},
