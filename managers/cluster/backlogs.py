@@ -12,8 +12,9 @@ from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.training.replay_window.window_size import replay_window_size
 
-FIRST_GAME_S = 1200.0  # a job gets this long to finish a game: it plays thousands in lockstep
-SPARE_RUNS = 2  # unused draws are carried over, up to the new samples of this many runs
+# The extra time that a job gets for its first finished game, because it plays thousands in lockstep.
+FIRST_GAME_S = 1200.0
+SPARE_RUNS = 2  # spare draws (see UntrainedSamples) are limited to the new samples of this many training runs
 TRAINED_S = 1500.0  # counted games should be trained on within this time; a run is due at least every 15 minutes
 
 
@@ -34,32 +35,36 @@ class UncountedGames:
         self._batches: deque[_GameBatch] = deque()
 
     def add(self, at: float, gpu_s: float, games: float) -> None:
-        """Add selfplay; time in which no game ended is charged to the next games that do."""
-        last = self._batches[-1] if self._batches else None
-        if last is None or (last.games and last.at != at):
+        """Add a period of selfplay. GPU time in which no game ended is charged to the next games that end."""
+        last_batch = self._batches[-1] if self._batches else None
+        if last_batch is None or (last_batch.games and last_batch.at != at):
             self._batches.append(_GameBatch(at, gpu_s, games))
         else:
-            self._batches[-1] = _GameBatch(at if games else last.at, last.gpu_s + gpu_s, last.games + games)
+            self._batches[-1] = _GameBatch(
+                at if games else last_batch.at, last_batch.gpu_s + gpu_s, last_batch.games + games
+            )
 
     def pop_counted_gpu_s(self, counted: int) -> float:
         """Record the machine's total of counted games, and return the GPU seconds of the newly counted ones."""
-        games = float(counted - self._counted)
+        new_games = float(counted - self._counted)
         gpu_s = 0.0
         self._counted = counted
-        while games > 0 and self._batches:
+
+        # Take the new games from the oldest batches. A batch that is only partly counted is split.
+        while new_games > 0 and self._batches:
             batch = self._batches.popleft()
-            if batch.games > games:
-                remaining_share = 1 - games / batch.games
+            if batch.games > new_games:
+                remaining_share = 1 - new_games / batch.games
                 self._batches.appendleft(
                     _GameBatch(batch.at, remaining_share * batch.gpu_s, remaining_share * batch.games)
                 )
                 return gpu_s + (1 - remaining_share) * batch.gpu_s
-            games -= batch.games
+            new_games -= batch.games
             gpu_s += batch.gpu_s
         return gpu_s
 
     def pop_overdue_gpu_s(self, before: float) -> float:
-        """Give up the games that were finished before a time, and return their GPU seconds."""
+        """Remove the games that finished before the time `before` and are still uncounted. Return their GPU seconds."""
         batches = self._batches
         gpu_s = 0.0
         while batches and batches[0].at + (0.0 if batches[0].games else FIRST_GAME_S) < before:
@@ -83,7 +88,8 @@ class UntrainedSamples:
         self._trained_samples = learner.trained_rows
         self._settled_samples = learner.trained_rows  # the samples whose outcome has been reported
         self._totals: deque[tuple[float, int]] = deque()  # pairs of a time and the samples counted by then
-        # Draws that earlier runs did not need, so that a short run between long ones wastes nothing.
+        # A run draws steps * batch samples. Draws beyond its new samples are credited to later runs, so that a short
+        # run between long ones does not count as waste.
         self._spare_draws = 0
 
     def update(self, at: float, state: ClusterState, game: str) -> SampleUsageCounts:

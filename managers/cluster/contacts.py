@@ -87,6 +87,7 @@ class ContactTracker:
         excused_s = passed_s if is_own_fault else 0.0
         self._excused_s += excused_s
 
+        # Move each last contact forward by the excused time, and drop the sessions that have ended.
         sessions = ((member.node, member.session) for member in state.members.values())
         self._heard_at = {key: min(at, self._heard_at.get(key, at) + excused_s) for key in sessions}
         for node, observation in gossip.member_observations().items():

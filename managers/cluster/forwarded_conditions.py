@@ -6,7 +6,7 @@ from managers.cluster.heartbeat_table import FORWARDED_MAX, NodeReport
 from managers.runtime.condition import Condition, ConditionType, Severity, pick_top_conditions
 from managers.state.cluster_state import ClusterState
 
-# The leader detects these itself, so it accepts them from nobody
+# The leader detects these conditions itself, so it ignores them in heartbeats.
 LEADER_TYPES = frozenset(
     {
         ConditionType.NODE_DOWN,
@@ -18,7 +18,7 @@ LEADER_TYPES = frozenset(
         ConditionType.GPU_DEGRADED,
     }
 )
-# These name another node, but only the node that observes them knows them
+# These conditions are about another node, but are forwarded because only the observing node can detect them.
 OBSERVED_TYPES = frozenset({ConditionType.PATH_MTU_TOO_SMALL, ConditionType.GAMES_UNVERIFIED})
 
 
@@ -33,7 +33,8 @@ def collect_member_conditions(
 ) -> Iterator[Condition]:
     """Yield the conditions in the latest heartbeats of live members.
 
-    A member speaks only for itself. Guests are untrusted and replaceable, so their conditions are never critical.
+    Each condition is attributed to the member that sent it. Guests are untrusted and replaceable, so their conditions
+    are never critical.
     """
     for node, report in reports.items():
         member = state.members.get(node)

@@ -10,7 +10,7 @@ from managers.state.cluster_state import ClusterState
 WINDOW_S = 600.0  # rates are measured over this period
 SHARD_S = 90.0  # counts normally arrive within this time; a longer wait lowers the rate
 SPAN_MIN_S = 20.0  # a rate needs counts that are at least this far apart
-IDLE_S = 20.0  # the rate is 0 after this long without selfplay or new games; a job is replaced faster
+IDLE_S = 20.0  # the rate is 0 after this long without selfplay or new games; replacing a job takes less time
 POINTS_MAX = 128
 PARTS = 3  # the period is split into this many parts, whose rates show how steady the rate is
 
@@ -55,6 +55,7 @@ class GamesPerHourMeter:
         quiet_s = now - last_at
         if quiet_s > WINDOW_S:
             return 0.0
+        # Games are counted in bursts, so the time since the last count is included only if the next one is late.
         span_s = last_at - first_at if quiet_s <= SHARD_S else now - first_at
         return None if span_s < SPAN_MIN_S else (last_count - first_count) * 3600 / span_s
 
@@ -64,8 +65,8 @@ class GamesPerHourMeter:
         last_index = len(self._points) - 1
         if not overall_rate or last_index < 2 * PARTS:
             return None
-        marks = [self._points[last_index * part // PARTS] for part in range(PARTS + 1)]
-        rates = [(games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(marks)]
+        boundaries = [self._points[last_index * part // PARTS] for part in range(PARTS + 1)]
+        rates = [(games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(boundaries)]
         return min(overall_rate, *rates), max(overall_rate, *rates)
 
 

@@ -3,9 +3,10 @@
     meter.record(at, state, reports, silent, withdrawn)  # on the leader, about every POLL_S
     meter.efficiency
 
-Paid time is that of rented machines, from their invitation on. It passes three stages, measured over the last PERIOD_S:
-a job computes (`classify_gpu_time`), its games are counted, and a run uses them (backlogs.py).
-Training and evaluation always count. The share is the product of the stages, so games in transit do not lower it.
+A rented machine is paid for from its invitation on. Selfplay time, over the last PERIOD_S, must pass three stages:
+a job computes (`classify_gpu_time`), its games are counted, and a training run uses them (backlogs.py).
+The useful share is the product of the stages' pass rates, so games that are still between stages do not lower it. Time
+spent on training and evaluation always counts as useful.
 """
 
 import math
@@ -44,7 +45,7 @@ class UsefulGpuWork:
 
 @dataclass(slots=True)
 class _IntervalGpuSeconds:
-    """The GPU seconds between two polls, and the outcomes of earlier ones that became known."""
+    """How GPU time was spent between two polls, and what became of earlier games and samples in that time."""
 
     began: float
     wasted: dict[WasteCause, float] = field(default_factory=lambda: defaultdict(float))
@@ -136,15 +137,16 @@ class RentedGpuEfficiencyMeter:
     def _update_backlogs(self, state: ClusterState, withdrawn: Collection[str]) -> None:
         interval = self._intervals[-1]
         now = self._elapsed_s
-        pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)  # for each configuration of a node
+        # The longest expected pause between two counts of a node. A node gets it once per configuration.
+        pause_max_s = 2 * max(PAUSE_S, len(state.members) / COUNTS_PER_S_MAX)
 
         # Games that wait to be counted. Those of a former member are overdue at once.
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node not in withdrawn}
         for node, backlogs in self._uncounted.items():
-            due = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
+            overdue_before = now - COUNTED_S - len(backlogs) * pause_max_s if node in state.members else math.inf
             for game, backlog in backlogs.items():
                 interval.counted_s += backlog.pop_counted_gpu_s(_counted_games(state, node, game))
-                interval.uncounted_s += backlog.pop_overdue_gpu_s(due)
+                interval.uncounted_s += backlog.pop_overdue_gpu_s(overdue_before)
         self._uncounted = {node: backlogs for node, backlogs in self._uncounted.items() if node in state.members}
 
         # Samples that wait to be trained on.
@@ -162,9 +164,10 @@ class RentedGpuEfficiencyMeter:
         wasted = _sum_by_key((*wasted.items(), *self._wasted_work(worked, withdrawn)))
         useful_s = max(0.0, paid_s - sum(wasted.values()))
 
-        # The start of a machine that is gone again is not excused, or machines could fail to start for ever
-        starts = (pair for interval in self._intervals for pair in interval.startup.items())
-        excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in starts if node in self._rented_at)
+        # Start-up time is excused only for machines that are still rented. Otherwise, machines could keep failing to
+        # start without a warning.
+        startup_times = (pair for interval in self._intervals for pair in interval.startup.items())
+        excused = _sum_by_key((cause, gpu_s) for (node, cause), gpu_s in startup_times if node in self._rented_at)
         expected_s = paid_s - sum(excused.values())
         needs_attention = bool(gpus) and expected_s >= gpus * WARN_AFTER_S and useful_s < TARGET_SHARE * expected_s
 
@@ -242,7 +245,10 @@ def _gpu_utilization(member: Member, report: NodeReport) -> float:
 
 
 def _device_utilization(device: GpuReport) -> float:
-    """Return the used share of one GPU. Every GPU waits at times, so its load counts only if it is mostly idle."""
+    """Return the used share of one GPU.
+
+    Every GPU waits at times, so a load of at least IDLE_SHARE counts as full use.
+    """
     if device.trouble or not device.jobs:
         return 0.0
     load = 1.0 if device.busy_percent is None else max(0.0, device.busy_percent / 100)

@@ -75,7 +75,7 @@ class NodeGpus(StateRecord):
     """The GPUs of a node and what its jobs do with them."""
 
     devices: Annotated[tuple[GpuReport, ...], Field(max_length=GPUS_MAX)] = ()
-    astray: Line = ""  # a job that computes elsewhere than on the device that it was granted, and what to do
+    astray: Line = ""  # describes a job that is not running on the device that it was granted, and what to do
 
 
 class MachineCondition(StateRecord):
@@ -89,7 +89,8 @@ class MachineCondition(StateRecord):
     @classmethod
     def from_condition(cls, condition: Condition, now: float) -> "MachineCondition":
         """Encode one of `LocalMachine.conditions` for a heartbeat."""
-        kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")  # a full disk has its forecast's kind
+        # A full disk has no kind of its own, and is sent as "disk" like the forecast of one.
+        kind = CONDITION_KINDS.get((condition.type, condition.reason), "disk")
         for_s = min(max(0.0, now - (condition.since or now)), FOR_S_MAX)
         return cls(kind=kind, text=condition.summary.removeprefix(f"{kind}: "), value=condition.value, for_s=for_s)
 

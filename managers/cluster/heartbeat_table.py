@@ -37,10 +37,10 @@ from managers.state.records.base import Count, Digest, Game, Name, StateRecord
 from managers.state.records.jobs import Job
 from managers.state.records.members import MEMBERS_MAX, Member, describe_implausible_member
 
-LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
+LATE_S = 5.0  # late heartbeats of a process that has ended arrive within this time; more mean that it is still running
 FORGET_S = 60.0
 JOBS_MAX = 256  # a node reports at most this many jobs
-# Fields of a report that leaders may refuse: a node then leaves them out
+# The fields of a report that a node leaves out if its leader refuses them.
 OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
 # Fields that releases up to 0.3 refuse: a node sends them once its leader has announced that it reads them
 EXTENDED_FIELDS = ("conditions", "unfit_reason")
@@ -69,7 +69,8 @@ class NodeReport(StateRecord):
     resources: NodeResources | None = None  # None: not polled yet
     jobs: Annotated[tuple[ReportedRunningJob, ...], Field(max_length=JOBS_MAX)] = ()
     manifest: Annotated[str, Field(max_length=128)] = ""  # only older nodes send it, and nothing reads it
-    champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)  # installed
+    # The digest of each installed champion, by game.
+    champions: Annotated[dict[Game, Digest], Field(max_length=CHAMPIONS_MAX)] = Field(default_factory=dict)
     round_trip_s: Seconds | None = None  # the round trip of its previous heartbeat
     clock_ahead_s: Seconds | None = None  # how far its clock was ahead of the leader's at the previous heartbeat
     gpus: NodeGpus | None = None  # None: not reported; see OPTIONAL_FIELDS
@@ -77,7 +78,7 @@ class NodeReport(StateRecord):
     # guests whose games failed this node's verification, and the fault (p2p/exchange/audits/verifying_fetcher.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
     conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
-    unfit_reason: Reason = ""  # `resources.unfit` for programs
+    unfit_reason: Reason = ""  # the reason code for `resources.unfit`
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +100,7 @@ class NodesSnapshot:
     health: Mapping[str, str] = field(default_factory=dict)  # the health that each node reports
     outputs: Mapping[str, NodeThroughput] = field(default_factory=dict)  # by node, as counted here
     probed: Mapping[str, str] = field(default_factory=dict)  # how silent nodes respond to a direct probe
-    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # `unfit` for programs, where known
+    unfit_reasons: Mapping[str, str] = field(default_factory=dict)  # the reason codes for `unfit`, where known
 
     @cached_property
     def gpus(self) -> Mapping[str, NodeGpus]:
@@ -119,7 +120,8 @@ class DuplicateNodeDetector:
     """Detects from their heartbeats the nodes that run twice."""
 
     def __init__(self) -> None:
-        # First and latest heartbeat of an earlier session, in monotonic seconds, by node and current session
+        # When the first and the latest heartbeat of a superseded session arrived, in monotonic seconds. The key is the
+        # node and its current session.
         self._earlier: dict[tuple[str, int], tuple[float, float]] = {}
 
     def record_heartbeat(self, member: Member, session: int, at: float) -> bool:
@@ -137,8 +139,8 @@ class DuplicateNodeDetector:
 
     def is_running_twice(self, member: Member) -> bool:
         """Whether a process of an earlier session is still running alongside the one that joined last."""
-        first, latest = self._earlier.get((member.node, member.session), (0.0, 0.0))
-        return latest - first > LATE_S
+        first_at, latest_at = self._earlier.get((member.node, member.session), (0.0, 0.0))
+        return latest_at - first_at > LATE_S
 
 
 class HeartbeatTable:

@@ -13,8 +13,9 @@ from managers.state.printable_line import LINE_MAX, one_line
 from managers.state.records.base import Name, StateRecord
 
 NODES_MAX = 256
-JOBS_MAX = 100  # no status shows more
-# Limits on the entries about other nodes in one round of responses to all guests. Each costs at most 0.7 Mbit/s.
+JOBS_MAX = 100  # a status does not show more jobs than this
+# All guests together get at most this many entries about silent and unfit nodes per round of heartbeats. Either limit
+# amounts to at most 0.7 Mbit/s.
 GUESTS_SILENT_MAX = 16_000
 GUESTS_UNFIT_MAX = 2_000
 Value = TypeVar("Value")
@@ -29,7 +30,7 @@ class LeaderSummary(StateRecord):
     silent_s: Annotated[dict[Name, SilenceSeconds], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     unfit: Annotated[dict[Name, _Message], Field(max_length=NODES_MAX)] = Field(default_factory=dict)
     jobs: Annotated[dict[Name, JobProgress], Field(max_length=JOBS_MAX)] = Field(default_factory=dict)
-    # `unfit` for programs; releases up to 0.3 refuse the field
+    # The reason codes for `unfit`. The field is left out if empty, because releases up to 0.3 refuse it.
     unfit_reasons: Annotated[dict[Name, Reason], Field(max_length=NODES_MAX)] = Field(
         default_factory=dict, exclude_if=lambda reasons: not reasons
     )
@@ -53,7 +54,7 @@ def build_summary(
 def trim_summary(summary: LeaderSummary, node: str, members: int, *, is_guest: bool) -> LeaderSummary:
     """Trim a summary to what `node` is sent in a cluster of `members` nodes.
 
-    The leader may have a household's uplink. So guests of a large cluster get no progress of jobs, which only people
+    The leader may have a slow home connection. So guests of a large cluster get no progress of jobs, which only people
     read, and fewer entries about others as the cluster grows: they know by gossip who is silent.
     """
     if members <= SMALL_CLUSTER_MAX or not is_guest:

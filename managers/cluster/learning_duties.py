@@ -11,7 +11,7 @@ SELFPLAY = DutySpec(
     "Selfplay of {game}",
     "Run `ringrift-p2p jobs` to see what its jobs are waiting for, and `ringrift-p2p nodes` to check the machines.",
     Severity.CRITICAL,
-    failures_max=1,  # a failed job has used all its attempts
+    failures_max=1,  # one failure is enough, because a job counts as failed only after all its attempts
     is_cluster_wide=True,
 )
 TRAINING = replace(SELFPLAY, name="training", condition_type=ConditionType.TRAINING_STALLED, title="Training of {game}")

@@ -25,7 +25,7 @@ from managers.state.records.learners import NetStatus
 from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 
-JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs
+JOB_DEADLINE_S = 2400.0  # longer than the 30 minutes that a job may take to fetch its inputs
 HANG_PERIODS = 8  # the deadline is at least this many times `jobs.hang_seconds`
 GAMES_DEADLINE_S = 6 * 3600.0  # games are played in lockstep, so on a slow machine none ends for hours
 MEMORY_WAIT_S = 120.0  # how long to wait for a machine with enough memory, which may be restarting
@@ -68,8 +68,8 @@ class _MonitoredGameDuty:
             is_blocked=lambda: self.is_blocked,
             game=game,
         )
-        self.failed_job: Job | None = None  # the latest since the last success
-        self.has_lost_games = False  # since the last success
+        self.failed_job: Job | None = None  # the latest job that has failed since the last success
+        self.has_lost_games = False  # whether a job has ended with GAMES_LOST since the last success
         self.progress: dict[str, str] = {}  # by job, as last reported
         self.progressed_at: float | None = None
 
@@ -80,7 +80,7 @@ class _MonitoredGameDuty:
             self.progressed_at = None
             self.duty.record_success(job.ended_at)
         elif job.cause is JobEndCause.GAMES_LOST and not self.has_lost_games:
-            self.has_lost_games = True  # selfplay replaces them; only a repeat needs a person
+            self.has_lost_games = True  # selfplay replaces the lost games, so only a second loss counts as a failure
         elif job.status is not JobStatus.CANCELLED:
             self.failed_job = job
 
@@ -121,7 +121,7 @@ class LearningWatchdog:
         now = snapshot.now
         self._read_finished_jobs(state)
 
-        jobs = [job for job in state.jobs.active.values() if job.kind != "selfplay"]
+        non_selfplay_jobs = [job for job in state.jobs.active.values() if job.kind != "selfplay"]
         running = (job for job in state.jobs.active.values() if job.status is JobStatus.RUNNING)
         playing_games = {job.game for job in running if job.kind == "selfplay"}
         training = TrainingCoordinator(settings)
@@ -130,15 +130,17 @@ class LearningWatchdog:
             command.game for command in feedback.decide(state, now).commands if command.kind == "judge"
         }
         for game in self._games:
-            self._update_selfplay_duty(snapshot, game, is_playing=game in playing_games, is_busy=_is_any_running(jobs))
+            self._update_selfplay_duty(
+                snapshot, game, is_playing=game in playing_games, is_busy=_is_any_running(non_selfplay_jobs)
+            )
             can_train = training.wait_reason(state, game, now) is None
-            self._update_job_duty(snapshot, game, "training", jobs, is_due=can_train)
-            self._update_job_duty(snapshot, game, "gauntlet", jobs, is_due=game in games_to_evaluate)
+            self._update_job_duty(snapshot, game, "training", non_selfplay_jobs, is_due=can_train)
+            self._update_job_duty(snapshot, game, "gauntlet", non_selfplay_jobs, is_due=game in games_to_evaluate)
             self._update_promotion_duty(snapshot, game)
 
         for wait in snapshot.dispatch_waits:
             if wait.reason == INSUFFICIENT_MEMORY and wait.subject in DUTY_OF_JOB and wait.game in self._games:
-                is_busy = _is_any_running(jobs) or (wait.subject == "selfplay" and bool(playing_games))
+                is_busy = _is_any_running(non_selfplay_jobs) or (wait.subject == "selfplay" and bool(playing_games))
                 self._duties[DUTY_OF_JOB[wait.subject], wait.game].record_memory_wait(wait.message, is_busy=is_busy)
 
         # Nothing is due during a halt, and deadlines pause while no job can run.
@@ -162,11 +164,12 @@ class LearningWatchdog:
     def _read_finished_jobs(self, state: ClusterState) -> None:
         if self._last_finished is None:
             for entry in self._duties.values():
-                entry.has_lost_games = False  # the same job is read again
+                entry.has_lost_games = False  # all jobs are read again, and one loss must not count twice
         unread = list(takewhile(lambda job: job.id != self._last_finished, reversed(state.jobs.finished.values())))
         for job in reversed(unread):
             self._last_finished = job.id
-            is_submitted = isinstance(job.task, GauntletTask) and job.task.form.asked  # its submitter gets the result
+            # The result of a requested gauntlet goes to whoever requested it, so it is not monitored here.
+            is_submitted = isinstance(job.task, GauntletTask) and job.task.form.asked
             if job.kind in DUTY_OF_JOB and job.game in self._games and not is_submitted:
                 self._duties[DUTY_OF_JOB[job.kind], job.game].record_finished(job)
 
@@ -182,6 +185,7 @@ class LearningWatchdog:
             entry.duty.record_success()
         self._counted_games[game] = total.games
 
+        # Games that are newer than a failure show that selfplay has recovered.
         if entry.failed_job is not None and (entry.failed_job.ended_at or 0.0) < total.newest_at:
             entry.failed_job = None
         if not is_playing:  # one faulty machine among many does not stop selfplay
@@ -203,6 +207,7 @@ class LearningWatchdog:
         entry.report_last_failure()
         entry.deadline_s = max(JOB_DEADLINE_S, HANG_PERIODS * hang_s)
         entry.is_pending = is_due or bool(jobs) or entry.failed_job is not None
+        # The deadline pauses while the jobs are only queued behind other running work.
         entry.is_blocked = {job.status for job in jobs} == {JobStatus.QUEUED} and _is_any_running(active_jobs)
 
         # A changed progress text restarts the deadline.
@@ -227,6 +232,7 @@ class LearningWatchdog:
 
         waits = [wait for wait in snapshot.promotion_waits or () if wait.game == game]
         policy = snapshot.settings.promotion
+        # A promotion is not due if the settings may be what holds it back.
         is_limited = not policy.auto_promote or policy.max_promotions_per_day is not None
         is_declined = is_limited and any(wait.type is ConditionType.WORK_STUCK for wait in waits)
         if waits:

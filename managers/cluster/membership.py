@@ -27,6 +27,7 @@ from managers.state.records.members import Member
 NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter
 FRESH_S = 1.0  # all nodes that request the leader's summary in this time get the same one
+# The kinds of jobs whose progress is needed to predict when they end.
 FORECAST_KINDS = frozenset({"training", "gauntlet", "canary", "rating", "helper", "rival", "trial"})
 
 
@@ -46,7 +47,7 @@ class Membership:
         self.gossip = gossip
         self.sightings = HeartbeatTable()  # the latest heartbeat of every other node, received while this one leads
         self.schemas = PeerSchemaTracker()
-        self.problems: Mapping[str, str] = {}  # nodes that do not work, as this one has detected, and what to do
+        self.problems: Mapping[str, str] = {}  # the faults that this node has detected, each with its remedy, by node
         self.reliability = UnreliableMemberTracker(settings)
         self._stalled = StalledJobReaper(settings)
         self._contacts = ContactTracker()
@@ -88,7 +89,11 @@ class Membership:
     # ---- who is online ----
 
     def stall_adjusted_now(self, at: float) -> float:
-        """Return the time to use between updates. After a pause of this node, `at` makes all others seem silent."""
+        """Return the time to measure silence against.
+
+        If this node has stalled since its last update, `at` would make all others seem silent, so the time of that
+        update is returned instead.
+        """
         return self._contacts.stall_adjusted_now(at)
 
     def silent_nodes_s(self, state: ClusterState, at: float) -> dict[str, float]:
@@ -170,13 +175,13 @@ class Membership:
             learner.game: learner.champion for learner in state.learners.values() if learner.champion is not None
         }
         digest = champions_digest(champions)
-        complete = (
+        up_to_date_nodes = (
             node
             for node, observation in self.gossip.member_observations().items()
             if is_current_session(state, node, observation.session) and observation.champions == digest
         )
         reported = {node: report.champions for node, report in self.reports.items()}
-        return {**listed, **reported, **dict.fromkeys(complete, champions)}
+        return {**listed, **reported, **dict.fromkeys(up_to_date_nodes, champions)}
 
     def peer_files_digest(self, node: str) -> str:
         """Return a digest that changes with another node's files and champions, or "" if gossip has none."""
@@ -212,7 +217,7 @@ class Membership:
         if not self._own_summary_at <= at < self._own_summary_at + FRESH_S:
             unfit = self._add_own_unfit(self._unfit_as_leader(state, at))
             progress = self.job_progress(state)
-            # A summary holds few jobs, and the forecasts need those that are not selfplay
+            # The summary is truncated, so put the jobs that the forecasts need first.
             active = state.jobs.active.values()
             forecast_jobs = {
                 job.id: progress[job.id] for job in active if job.id in progress and job.kind in FORECAST_KINDS
@@ -224,9 +229,9 @@ class Membership:
 
     def job_progress(self, state: ClusterState) -> Mapping[str, JobProgress]:
         """Return the last reported progress of the jobs of all nodes, by job."""
-        own = self.own_job_progress()
-        others = self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs
-        return own | {job: progress for job, progress in others.items() if job not in own}
+        own_progress = self.own_job_progress()
+        peer_progress = self.sightings.words(state) if self._leadership.is_leader else self._summary.jobs
+        return own_progress | {job: progress for job, progress in peer_progress.items() if job not in own_progress}
 
     def _unfit_as_leader(self, state: ClusterState, at: float) -> dict[str, str]:
         adjusted_now = self._contacts.clock_excluding_outages(at)

@@ -61,8 +61,8 @@ class PeerSchemaTracker:
 
     def outdated_nodes(self, state: ClusterState, at: float) -> list[str]:
         """List the nodes, members or not, that are too old for the cluster's schema."""
-        needed = state.schema_version
-        too_old = (node for node, report in self._reports.items() if report.schema < needed)
+        required_schema = state.schema_version
+        too_old = (node for node, report in self._reports.items() if report.schema < required_schema)
         return sorted(node for node in too_old if self.newest_supported(state, node, at - OUTDATED_S) is not None)
 
     def outdated_node_conditions(self, state: ClusterState, at: float) -> Iterator[Condition]:

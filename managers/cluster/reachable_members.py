@@ -11,7 +11,7 @@ from managers.state.cluster_state import ClusterState
 
 
 class Reachability:
-    """Sorts the other members into reachable and unreachable. One that was not yet heard or missed is neither."""
+    """Sorts the other members into reachable and unreachable. A member about which nothing is known yet is neither."""
 
     def __init__(self, node: str, membership: Membership) -> None:
         self._node = node

@@ -47,7 +47,8 @@ class OwnMemberFields:
     spot: bool = False
     protocol: int = 0
     rules: str = ""
-    origin: NodeTrustOrigin = NodeTrustOrigin.OWN  # a guest claims the least trust; its invitation decides
+    # A guest claims the least trusted origin; its invitation determines the real one.
+    origin: NodeTrustOrigin = NodeTrustOrigin.OWN
 
     @property
     def is_guest(self) -> bool:
@@ -76,13 +77,13 @@ def build_node_report(
 
     `champions` has the installed champions by game. `breaker` is the circuit breaker of calls to other nodes.
     """
-    usage = machine.resources
+    resources = machine.resources
     unfit = machine.unfit_message
-    gpus = build_gpu_reports(usage, {name: running.gpus for name, running in jobs.running.items()})
+    gpus = build_gpu_reports(resources, {name: running.gpus for name, running in jobs.running.items()})
     return NodeReport(
         session=session,
         versions=OWN_VERSIONS,
-        resources=None if usage is None else summarize_resources(usage, unfit, jobs.gpus.usable_gpu_count),
+        resources=None if resources is None else summarize_resources(resources, unfit, jobs.gpus.usable_gpu_count),
         jobs=tuple(
             ReportedRunningJob(
                 job=name, fence=running.job.fence, ahead=parse_pending_chunks(running.progress), word=progress[name]
@@ -100,15 +101,15 @@ def build_gpu_reports(
     measured: ResourceSnapshot | None, granted: Mapping[str, tuple[int, ...]]
 ) -> tuple[GpuReport, ...]:
     """Report each GPU of a node with its jobs. `granted` has the GPU indices of each job."""
-    jobs: dict[int, list[str]] = {}
+    jobs_by_gpu: dict[int, list[str]] = {}
     for name, gpus in granted.items():
-        for gpu in dict.fromkeys(gpus):  # several processes of a team may share one
-            jobs.setdefault(gpu, []).append(name)
+        for gpu in dict.fromkeys(gpus):  # several processes of one selfplay job may share a GPU
+            jobs_by_gpu.setdefault(gpu, []).append(name)
     devices = () if measured is None else measured.gpus.devices[:GPUS_MAX]
     return tuple(
         GpuReport(
             **{name: value for name, value in asdict(gpu).items() if name in GpuReport.model_fields},
-            jobs=tuple(jobs.get(gpu.index, ())[:GPU_JOBS_MAX]),
+            jobs=tuple(jobs_by_gpu.get(gpu.index, ())[:GPU_JOBS_MAX]),
         )
         for gpu in devices
     )

@@ -1,8 +1,8 @@
 """StalledJobReaper: takes back started jobs that their node no longer reports, or that make no progress. Pure.
 
-A node stops a hung job itself after `jobs.hang_seconds`; these deadlines are for nodes that fail to. An own node is
-trusted while it reports activity, because a job may wait in a Slurm queue for days. A guest's job must also advance.
-A job's deadline for that grows with the pauses that it has recovered from, and doubles whenever it is taken back.
+A node stops a hung job itself after `jobs.hang_seconds`; these deadlines are for nodes that fail to. A node that is
+not a guest only has to report activity, because a job may wait in a Slurm queue for days. A guest's job must advance.
+The deadline for advancing grows with the pauses that the job has recovered from, and doubles when it is taken back.
 """
 
 from collections import Counter
@@ -22,7 +22,8 @@ from ringrift_core.backoff import backoff_s
 
 HANG_PERIODS = 4  # a job is stalled after this many times `jobs.hang_seconds` without activity or a training step
 STALL_MIN_S = 1200.0  # the shortest deadline, because other nodes may have a longer `jobs.hang_seconds`
-GAMES_FACTOR = 18  # games get this many times longer: in lockstep on a slow machine, none ends for hours
+# Jobs that play games get this many times longer. Games run in lockstep, so on a slow machine none ends for hours.
+GAMES_FACTOR = 18
 LAST_STEPS_SHARE = 0.95  # a run's steps count as done from this share on; its very last step may not be reported
 PAUSE_FACTOR = 4  # a job may pause this many times longer than the longest pause that it has recovered from
 
@@ -76,7 +77,7 @@ class StalledJobReaper:
             is_guest = state.is_guest(node)
             for job in jobs:
                 if job.status is not JobStatus.RUNNING or (len(jobs) > JOBS_MAX and job.id not in progress):
-                    continue  # a heartbeat cannot list more jobs
+                    continue  # a heartbeat lists at most JOBS_MAX jobs, so a missing one proves nothing
                 attempt = previous_attempts.get((job.id, job.fence)) or _AttemptProgress(reported_at=at, advanced_at=at)
                 self._attempts[job.id, job.fence] = attempt
                 if job.id in progress or node not in reporting:
@@ -120,7 +121,10 @@ class StalledJobReaper:
 
 
 def is_progress_in_games(job: Job, progress: JobProgress | None) -> bool:
-    """Whether progress is counted in games. On a node of 0.4.0, a contest begins and ends with matches."""
+    """Whether a job's progress is currently counted in games, and not in training steps.
+
+    On a node of 0.4.0, a training run in which two net sizes compete plays matches before and after its steps.
+    """
     if job.kind not in {"training", "rival"}:
         return True
     share = 0.0 if progress is None or progress.gauge is None else progress.gauge.share or 0.0

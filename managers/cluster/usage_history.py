@@ -103,8 +103,8 @@ def downsample(timeline: Timeline) -> UsageSeries:
 
 def _pack_sample(measured: NodeResources | ResourceSample, totals: NodeResources, gpu_percent: float | None) -> bytes:
     sizes = ((measured.memory_free_bytes, totals.memory_bytes), (measured.disk_free_bytes, totals.disk_bytes))
-    used = (100 * (1 - free / total) if total > 0 else None for free, total in sizes)
-    percents = (measured.cpu_percent, *used, gpu_percent)
+    used_percents = (100 * (1 - free / total) if total > 0 else None for free, total in sizes)
+    percents = (measured.cpu_percent, *used_percents, gpu_percent)
     return bytes(UNKNOWN if percent is None else round(min(100, max(0, percent))) for percent in percents)
 
 

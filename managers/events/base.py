@@ -29,7 +29,7 @@ Reason = Text
 Numbers = Annotated[
     Mapping[Label, float],
     Field(max_length=ENTRIES_MAX),
-    AfterValidator(lambda values: MappingProxyType(dict(values))),  # one handler cannot change it for the next
+    AfterValidator(lambda values: MappingProxyType(dict(values))),  # read-only, because all handlers share the event
     PlainSerializer(dict, return_type=dict[str, float]),
 ]
 PAYLOAD_BYTES_MAX = 4096  # every node keeps thousands of events, and shows the latest in its status

@@ -33,8 +33,9 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 
 EVENTS_KEPT_MAX = 4000
 RETAINED_MAX = 3000  # the limit on retained incidents, enough for 1,000 nodes that go down and come back
-HOLES_MAX = 64  # remembered gaps between events; the latest are kept
-LAST = 10**8  # the cursor number that lies after all events of its seq; a node's own events after a snapshot follow it
+HOLES_MAX = 64  # only this many of the latest gaps in the events are remembered
+# The cursor number after all events of a transition. Only a node's own events after a snapshot get higher numbers.
+LAST = 10**8
 CURSOR = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))?")
 
 Cursor = tuple[int, int]
@@ -74,7 +75,7 @@ class JournalEntry:
 
     @property
     def row(self) -> EventRow:
-        """The event as it is shown; making it takes some microseconds."""
+        """The event as `/events` and `/status` show it. It is built on each access."""
         return EventRow(
             seq=self.cursor[0],
             type=self.event.type.value,
@@ -174,7 +175,8 @@ class EventJournal:
         for entry in saved:
             if entry.event.event_id in retained:
                 continue
-            # The state may be behind that of the earlier run until a quorum commits the rest of the log
+            # The state may be behind that of the earlier run until a quorum commits the rest of the log. An entry from
+            # a later seq then goes to the end. A cursor that is taken is replaced by the next free one.
             cursor = max(previous, entry.cursor if entry.cursor[0] <= self._seq else self.end)
             while cursor in entries or cursor == previous:
                 seq, number = cursor
@@ -187,7 +189,7 @@ class EventJournal:
         self.retained = tuple(sorted(retained.values(), key=attrgetter("cursor")))
 
     def keep_latest(self, node: str, count: int) -> None:
-        """Drop all but the latest events that programs have published in another node."""
+        """Drop all but the latest `count` events that were published on the given node."""
         indices = [index for index, entry in enumerate(self._entries) if entry.event.event_id.startswith(f"{node}/")]
         for index in reversed(indices[:-count]):
             del self._entries[index]
@@ -210,17 +212,19 @@ class EventJournal:
         # Incidents that are older than all other entries come first.
         older_count = bisect_left(retained, entries[0].cursor, key=attrgetter("cursor")) if entries else len(retained)
         entries = retained[:older_count] + entries
-        later = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]
+        later_entries = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]
         matches = (
-            entry for entry in later if wanted.accepts(entry.event) or entry.event.type is DataEventType.EVENTS_MISSED
+            entry
+            for entry in later_entries
+            if wanted.accepts(entry.event) or entry.event.type is DataEventType.EVENTS_MISSED
         )
         page = tuple(islice(matches, limit))
 
         # After a page that is not full, the reader continues behind everything that was scanned.
-        scanned_to = later[-1].cursor if later else cursor
+        scanned_to = later_entries[-1].cursor if later_entries else cursor
         next_cursor = page[-1].cursor if len(page) == limit else max(scanned_to, forgotten)
-        is_in_hole = any(before < cursor[0] < after for before, after in self._holes)
-        return JournalPage(page, next_cursor, gap=not is_complete and (cursor < forgotten or is_in_hole))
+        is_in_gap = any(before < cursor[0] < after for before, after in self._holes)
+        return JournalPage(page, next_cursor, gap=not is_complete and (cursor < forgotten or is_in_gap))
 
     def latest(self, count: int) -> tuple[JournalEntry, ...]:
         """Return the last `count` events, the oldest first."""

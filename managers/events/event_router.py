@@ -249,6 +249,8 @@ class EventRouter(BaseRouter):
                 f"events after {seq} are no longer available; read the current state, then resume from there"
             )
         events = [entry.event for entry in page.entries if (entry.event.seq or 0) > seq]
+
+        # Extend the result to the end of its last transition.
         end = max(0, limit)
         while 0 < end < len(events) and events[end].seq == events[end - 1].seq:
             end += 1

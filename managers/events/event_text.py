@@ -39,7 +39,7 @@ PROBLEM_TYPES = frozenset(
         DataEventType.NODE_RESTARTED,
     }
 )
-# The events in which a node reports about itself. The others are facts of the cluster, unless a program published them.
+# The events in which a node reports about itself. All others describe the cluster, unless a program published them.
 NODE_EVENT_TYPES = frozenset(
     {
         DataEventType.TRAINING_PROGRESS,
@@ -78,7 +78,8 @@ def describe_event(event: Event) -> str:
     replicated state or is about that node itself.
     """
     text = f"{event.type} was published." if isinstance(event, CustomEvent) else _TEXTS[event.type](event)
-    publisher = event.event_id.rpartition("/")[0].partition("/")[0]  # such an id is node/boot id/number
+    # The id of a published event is node/boot id/number.
+    publisher = event.event_id.rpartition("/")[0].partition("/")[0]
     is_about_publisher = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
     if isinstance(event, catalog.ConditionEvent):
         is_about_publisher |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")

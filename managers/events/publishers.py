@@ -58,9 +58,9 @@ class NodeEventPublisher:
                 payload = {"step": report.get("step"), "steps": report.get("steps"), "loss": report.get("total")}
                 self._publish(DataEventType.TRAINING_PROGRESS, {**job_fields, "node_id": self._node, **payload})
             case GauntletTask(candidate=candidate):
-                games = report.get("games")
-                share = _win_rate(report)
-                payload = {"opponent": report.get("opponent"), "games_played": games, "win_rate": share}
+                games_played = report.get("games")
+                win_rate = _win_rate(report)
+                payload = {"opponent": report.get("opponent"), "games_played": games_played, "win_rate": win_rate}
                 self._publish(DataEventType.EVALUATION_PROGRESS, {**job_fields, "model_sha256": candidate, **payload})
             case _:
                 pass
@@ -81,8 +81,12 @@ class NodeEventPublisher:
     def publish_damaged_champion(self, condition: Condition, expected: str) -> None:
         """Publish that a canonical file does not contain the `expected` net."""
         payload = {"expected_sha256": expected, "found_sha256": condition.subject or None}
-        file = {"config_key": condition.game, "node_id": self._node, "path": f"models/canonical_{condition.game}.pth"}
-        self._publish(DataEventType.CANONICAL_DAMAGED, {**file, **payload})
+        file_fields = {
+            "config_key": condition.game,
+            "node_id": self._node,
+            "path": f"models/canonical_{condition.game}.pth",
+        }
+        self._publish(DataEventType.CANONICAL_DAMAGED, {**file_fields, **payload})
 
     def publish_games_copied(self, game: str, games: int) -> None:
         """Publish that this node has copied games from other nodes."""

@@ -14,7 +14,7 @@ class ActivityLine(StateRecord):
     """A line for people about something that happened, such as a promotion or a problem."""
 
     at: Time
-    event: str  # a transition such as champion_promoted, or trouble, recovered
+    event: str  # the kind of transition, such as "champion_promoted", or else "trouble" or "recovered"
     game: str | None = None
     job: str | None = None
     node: str | None = None

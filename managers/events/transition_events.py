@@ -55,7 +55,8 @@ def _transition_payloads(transition: StateTransition, before: ClusterState, afte
 
 def _settings_events(revision: SettingsRevision) -> TypedPayloads:
     origin = revision.origin
-    if origin.source is not SettingsChangeSource.SEED:  # a seed records what is already in force
+    # The seed revision only records the settings that are already in force, so it gets no event.
+    if origin.source is not SettingsChangeSource.SEED:
         payload: Payload = {"revision": origin.revision, "by": origin.by, "trigger": origin.source.value}
         for changes in _split_changes(revision):
             yield DataEventType.SETTINGS_CHANGED, {**payload, "changes": truncate(changes)}
@@ -131,20 +132,21 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
 def _rating_events(job: Job, before: ClusterState, rating: RatingOutcome) -> TypedPayloads:
     """Yield ELO_UPDATED and CHAMPION_RATED for a finished rating job.
 
-    Released clients skip an event with an unknown field, so only CHAMPION_RATED has the result and the bound.
+    Older clients skip an event that has an unknown field. So ELO_UPDATED keeps its fields, and only CHAMPION_RATED has
+    the result against the bundled net and the Elo bound.
     """
     assert isinstance(job.task, RatingTask)
     sha256 = job.task.model
     learner = before.learner(job.game)
     previous_rating = learner.ladder_ratings.get(sha256)
-    update: Payload = {
+    elo_payload: Payload = {
         "config_key": job.game,
         "model_id": sha256,
         "new_elo": rating.elo,
         "previous_elo": None if previous_rating is None else previous_rating.elo,
         "games_played": rating.games,
     }
-    yield DataEventType.ELO_UPDATED, update
+    yield DataEventType.ELO_UPDATED, elo_payload
 
     result = rating.vs_bundled
     payload: Payload = {
@@ -167,27 +169,27 @@ def _rating_events(job: Job, before: ClusterState, rating: RatingOutcome) -> Typ
 
 def _gauntlet_events(job: Job, outcome: tasks.GauntletOutcome) -> TypedPayloads:
     assert isinstance(job.task, tasks.GauntletTask)
-    if job.task.form.dry_run:  # a subscriber might promote the net
+    if job.task.form.dry_run:  # a dry run publishes no result, because a subscriber might promote the net
         return
-    rates = {matchup.opponent: matchup.share for matchup in outcome.rows}
+    win_rates = {matchup.opponent: matchup.share for matchup in outcome.rows}
     common_fields: Payload = {
         "config_key": job.game,
         "model_sha256": job.task.candidate,
-        "vs_random_rate": rates.get("random"),
-        "vs_heuristic_rate": rates.get("heuristic"),
-        "vs_previous_rate": rates.get("champion"),
+        "vs_random_rate": win_rates.get("random"),
+        "vs_heuristic_rate": win_rates.get("heuristic"),
+        "vs_previous_rate": win_rates.get("champion"),
     }
 
     passed = outcome.verdict == "passed"
     matchups: list[tasks.OpponentResult | tasks.AblationResult] = [*outcome.rows, *outcome.ablations]
     games = sum(matchup.games for matchup in matchups)
-    shares = {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in outcome.rows}
-    shares.update((ablation.opponent, ablation.share) for ablation in outcome.ablations)
+    opponent_results = {f"{matchup.opponent} {matchup.sha256[:8]}": matchup.share for matchup in outcome.rows}
+    opponent_results.update((ablation.opponent, ablation.share) for ablation in outcome.ablations)
     results: Payload = {
         "job_id": job.id,
         "games_played": games,
         "win_rate": sum(matchup.wins for matchup in matchups) / games,
-        "opponent_results": shares,
+        "opponent_results": opponent_results,
         "passed": passed,
         "elo": next((rating.elo for rating in outcome.ratings if rating.sha256 == job.task.candidate), None),
     }
@@ -204,6 +206,7 @@ def _elo_events(job: Job, before: ClusterState, outcome: tasks.GauntletOutcome |
     """Yield an ELO_UPDATED event for each known net whose rating on the old scale has changed."""
     assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
     learner = before.learner(job.game)
+    # These ratings do not apply once the game uses the ladder, or if they come from an older version of the search.
     if learner.ladder_ratings or job.task.search < learner.rated_search:
         return
     is_comparable = learner.is_elo_comparable(job.task.search)
@@ -292,7 +295,8 @@ def _promotion_events(game: str, _before: ClusterState, after: ClusterState) -> 
 
 def _rollback_events(game: str, _before: ClusterState, after: ClusterState) -> TypedPayloads:
     rollback = after.learner(game).rollbacks[-1]
-    if rollback.trigger == "auto_elo":  # failing games say nothing about strength
+    if rollback.trigger == "auto_elo":
+        # Only a rollback for an Elo drop shows a regression; one for failing games does not.
         yield from _regression_events(game, rollback.metrics)
     payload: Payload = {
         "config_key": game,
@@ -305,11 +309,11 @@ def _rollback_events(game: str, _before: ClusterState, after: ClusterState) -> T
 
 
 def _regression_events(game: str, metrics: Mapping[str, float | None]) -> TypedPayloads:
-    drop = metrics.get("drop_elo")
-    if drop is None:
+    elo_drop = metrics.get("drop_elo")
+    if elo_drop is None:
         return
-    severity = next((name for name, drop_min in SEVERITIES if drop >= drop_min), "minor")
-    yield DataEventType.REGRESSION_DETECTED, {"config_key": game, "severity": severity, "elo_drop": drop}
+    severity = next((name for name, drop_min in SEVERITIES if elo_drop >= drop_min), "minor")
+    yield DataEventType.REGRESSION_DETECTED, {"config_key": game, "severity": severity, "elo_drop": elo_drop}
 
 
 # The least Elo drop of each severity; a smaller drop is minor.

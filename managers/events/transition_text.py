@@ -70,7 +70,8 @@ def _describe_job_failure(kind: TransitionKind, job: Job, node: str | None) -> W
     was_requeued = job.status is JobStatus.QUEUED
     if was_requeued:
         text += "; it was queued again"
-    # A whole cluster that stops has no quorum left to record the end of its last jobs. Crashes have their own event.
+    # Jobs are routinely requeued after a restart, because a cluster that shuts down has no quorum left to record their
+    # end. A crash is reported by its own event.
     is_routine = was_requeued and job.cause is JobEndCause.NODE_RESTARTED
     importance: Importance = "step" if is_routine else "trouble"
     return importance, text
@@ -78,14 +79,14 @@ def _describe_job_failure(kind: TransitionKind, job: Job, node: str | None) -> W
 
 def _describe_job_transition(state: ClusterState, kind: TransitionKind, job: Job, node: str | None) -> WeightedText:
     net_name = partial(format_net_name, state.learner(job.game))
-    gauntlet = "dry run" if tasks.is_dry_run_gauntlet(job.task) else "gauntlet"
+    gauntlet_label = "dry run" if tasks.is_dry_run_gauntlet(job.task) else "gauntlet"
     if kind in {TransitionKind.JOB_FAILED, TransitionKind.JOB_RETRIED, TransitionKind.JOB_LOST}:
         return _describe_job_failure(kind, job, node)
 
     match job.task, job.outcome:
         case _, tasks.GauntletOutcome() as outcome:
             assert isinstance(job.task, tasks.GauntletTask)
-            return "outcome", f"{gauntlet} of {net_name(job.task.candidate)}: {describe_verdict(outcome)}"
+            return "outcome", f"{gauntlet_label} of {net_name(job.task.candidate)}: {describe_verdict(outcome)}"
         case RatingTask(model=model), RatingOutcome() as rating:
             return "outcome", f"{net_name(model)} {describe_rating(rating)}"
         case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome if _has_grown(state, task, outcome):
@@ -95,7 +96,7 @@ def _describe_job_transition(state: ClusterState, kind: TransitionKind, job: Job
             candidate = short_digest(outcome.candidate)
             return "step", f"trained {candidate}: {outcome.steps} steps, {losses or 'no validation'}"
         case tasks.GauntletTask() as task, _ if kind is TransitionKind.JOB_STARTED:
-            return "outcome", f"{gauntlet} of {net_name(task.candidate)} started"
+            return "outcome", f"{gauntlet_label} of {net_name(task.candidate)} started"
         case tasks.TrainingTask() as task, _ if kind is TransitionKind.JOB_STARTED:
             if _may_have_run_before(state, job):
                 return "outcome", f"training of {task.steps:,} steps restarted, from its last checkpoint if it has one"

@@ -1,7 +1,7 @@
 """Explains why NVIDIA GPUs cannot be used, from the kernel's files about GPUs and driver.
 
 The driver's own library only says that it fails. Each message gives the cause and the remedy. Paths are below `root`,
-so that tests can plant them.
+so that tests can supply their own files.
 """
 
 import re
@@ -12,7 +12,8 @@ from ringrift_core.system.cgroups import FS_ROOT
 
 VERSION = re.compile(r"^NVRM version:.*?\s(\d{3,}(?:\.\d+)+)\s", re.MULTILINE)
 MINOR = re.compile(r"^Device Minor:\s*(\d+)", re.MULTILINE)
-RESTRICTED = re.compile(r"^NoNewPrivs:\s*1", re.MULTILINE)  # no program gets more rights, so helpers cannot make files
+# Matches a process whose children cannot gain privileges, so NVIDIA's helper cannot create missing device files.
+RESTRICTED = re.compile(r"^NoNewPrivs:\s*1", re.MULTILINE)
 CONTROL = ("nvidiactl", 255)  # the device file of the driver itself, and its minor number
 MEMORY = "nvidia-uvm"  # the device file without which CUDA does not start, although NVML does
 NVIDIA = "0x10de"  # the PCI vendor id
@@ -83,6 +84,7 @@ def driver_library_version(root: Path = FS_ROOT) -> str:
     """Return the version of the driver's installed libraries, or "" if it is unknown."""
     paths = [path for folder in LIBRARIES for path in root.glob(f"{folder}/libnvidia-ml.so.1")]
     versions = {path.resolve().name.partition(".so.")[2] for path in paths}
+    # The file is a link to one with the full version in its name. A version of "1" means that it is not a link.
     return versions.pop() if len(versions) == 1 and versions != {"1"} else ""
 
 

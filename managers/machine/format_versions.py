@@ -1,4 +1,4 @@
-"""Records and checks the format versions of the files in a data folder that cannot hold their own.
+"""Records and checks the format versions of those files in a data folder that have no version field.
 
 Earlier releases and users' programs reject a new field in these files (docs/formats/versions.md).
 """

@@ -28,7 +28,7 @@ RETRY_S = 60.0  # a driver that was missing or failed is queried again after thi
 NO_DRIVER = (pynvml.NVML_ERROR_LIBRARY_NOT_FOUND, pynvml.NVML_ERROR_DRIVER_NOT_LOADED)  # a machine without GPUs
 # These errors mean that a value is unknown, but the device works.
 NO_VALUE = (
-    pynvml.NVML_ERROR_NOT_SUPPORTED,  # memory where it is shared with the CPU, load and heat of a slice
+    pynvml.NVML_ERROR_NOT_SUPPORTED,  # for example, memory that is shared with the CPU, or the load of a slice
     pynvml.NVML_ERROR_FUNCTION_NOT_FOUND,  # the driver is old
     pynvml.NVML_ERROR_NO_PERMISSION,  # in a container that has a slice of a GPU
     pynvml.NVML_ERROR_NOT_FOUND,  # no slice with this index
@@ -38,7 +38,8 @@ HEAT = pynvml.nvmlClocksEventReasonSwThermalSlowdown | pynvml.nvmlClocksEventRea
 SLICE = re.compile("MIG-(GPU-)?[0-9a-f-]{36}(/[0-9]+/[0-9]+)?")  # whole names, as nvidia-smi -L lists them
 FAILURES = (pynvml.NVMLError, OSError, ValueError)  # ValueError: a name that cannot be decoded
 PROHIBITED = "its compute mode is Prohibited; `nvidia-smi -c DEFAULT` changes that"
-DRIVER_MAJOR_MIN = 100  # a smaller first number in NVML's version is that of CUDA, which precedes the driver's
+# NVML's version may begin with the CUDA version; a first number below this is CUDA's, not the driver's.
+DRIVER_MAJOR_MIN = 100
 
 
 class NvmlProtocol(Protocol):
@@ -85,7 +86,7 @@ class GpuProcess:
     """A process that computes on a GPU."""
 
     uuid: str  # the UUID of the GPU
-    pid: int  # as the driver counts; in a container that may be the number outside it
+    pid: int  # the process id as the driver sees it; in a container, this may be the id on the host
     name: str = ""  # "": the driver does not report it
     memory_bytes: int | None = None
 
@@ -175,10 +176,10 @@ class GpuProbe:
     def _library_version(self) -> str:
         """Return the version of the installed driver, such as 550.107.02, or "" if its library does not report it."""
         try:
-            first, _, rest = self._nvml.nvmlSystemGetNVMLVersion().partition(".")
+            major, _, rest = self._nvml.nvmlSystemGetNVMLVersion().partition(".")
         except FAILURES:
             return ""
-        return rest if first.isdecimal() and int(first) < DRIVER_MAJOR_MIN else f"{first}.{rest}"
+        return rest if major.isdecimal() and int(major) < DRIVER_MAJOR_MIN else f"{major}.{rest}"
 
     def _list_devices(self) -> tuple[Gpu, ...]:
         if not self._is_initialized:
@@ -211,8 +212,8 @@ class GpuProbe:
         try:
             gpu = replace(gpu, name=self._nvml.nvmlDeviceGetName(handle), uuid=self._nvml.nvmlDeviceGetUUID(handle))
             memory = query_or_none(lambda: self._nvml.nvmlDeviceGetMemoryInfo(handle))
-            rates = query_or_none(lambda: self._nvml.nvmlDeviceGetUtilizationRates(handle))
-            reasons = query_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
+            utilization = query_or_none(lambda: self._nvml.nvmlDeviceGetUtilizationRates(handle))
+            throttle_reasons = query_or_none(lambda: self._nvml.nvmlDeviceGetCurrentClocksEventReasons(handle))
             mode = self._compute_mode(handle)
         except FAILURES as error:
             return replace(gpu, trouble=describe_nvml_error(error))
@@ -222,9 +223,9 @@ class GpuProbe:
             trouble=PROHIBITED if mode == pynvml.NVML_COMPUTEMODE_PROHIBITED else "",
             memory_bytes=None if memory is None else int(memory.total),
             memory_free_bytes=None if memory is None else int(memory.free),
-            busy_percent=None if rates is None else float(rates.gpu),
+            busy_percent=None if utilization is None else float(utilization.gpu),
             celsius=self._read_temperature(handle),
-            slowed_by_heat=None if reasons is None else bool(reasons & HEAT),
+            slowed_by_heat=None if throttle_reasons is None else bool(throttle_reasons & HEAT),
         )
 
     def _compute_mode(self, handle: Any) -> int | None:  # noqa: ANN401

@@ -1,7 +1,7 @@
 """GpuProblemDetector: notices GPUs that have disappeared, cannot be used, or are idle although they have jobs.
 
-A missing GPU is reported for FORGET_S; by then somebody has removed it on purpose. Each message gives the cause, its
-figure and the remedy.
+A missing GPU is reported for FORGET_S; after that it counts as removed on purpose. Each message gives the cause, the
+measurement and the remedy.
 """
 
 import logging
@@ -22,7 +22,8 @@ from ringrift_core.storage import is_read_error, read_bounded, write_atomic
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
-GPU_UUID_PREFIX = "GPU-"  # slices (MIG-...) get new names whenever a GPU is divided
+# Only whole GPUs are remembered, because slices (MIG-...) get new UUIDs whenever a GPU is divided.
+GPU_UUID_PREFIX = "GPU-"
 PERIOD_S = 300.0  # the load is averaged over this period, because games and runs begin and end within minutes
 IDLE_SHARE = 0.3  # a GPU with jobs is mostly wasted if it computes for less than this share of the time
 
@@ -48,7 +49,8 @@ class GpuInventoryFile(StateRecord):
 class GpuJobAllocation:
     """How the jobs of this node use its GPUs."""
 
-    jobs: Mapping[int, int] = field(default_factory=dict)  # by index of the GPU: jobs whose nets have computed there
+    # The number of jobs that have run a net on each GPU, by its index.
+    jobs: Mapping[int, int] = field(default_factory=dict)
     slots: int | None = None  # jobs that may share a GPU, by the settings; None: one per core
     cores: int = 1  # the number of the node's cores
 
@@ -58,7 +60,7 @@ NO_USE = GpuJobAllocation()
 
 @dataclass(slots=True)
 class _LoadWindow:
-    """The load of a GPU since some time, and its average over the period before."""
+    """The load measurements of a GPU in the current period, and their average in the previous period."""
 
     started_at: float
     percents: list[float] = field(default_factory=list)
@@ -125,10 +127,10 @@ class GpuProblemDetector:
                 )
 
         loads = {gpu.index: self._average_load(gpu, use.jobs.get(gpu.index, 0)) for gpu in gpus.devices}
-        idle = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
-        if idle:
-            text = describe_idle_gpus(idle, use, len(loads))
-            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=min(idle.values()) / 100)
+        idle_loads = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
+        if idle_loads:
+            text = describe_idle_gpus(idle_loads, use, len(loads))
+            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=min(idle_loads.values()) / 100)
 
     def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
         """Record a GPU's load, and return its average over the last whole period, in percent.
@@ -186,12 +188,12 @@ def describe_missing_gpus(gone: Sequence[KnownGpu]) -> str:
 
 def describe_idle_gpus(idle: Mapping[int, float], use: GpuJobAllocation, gpus: int) -> str:
     """Describe GPUs that are idle although they have jobs. `idle` has their load by index; `gpus` counts all GPUs."""
-    jobs = max(use.jobs[index] for index in idle)
+    job_count = max(use.jobs[index] for index in idle)
     low = f"{min(idle.values()):.0f}"
     high = f"{max(idle.values()):.0f}"
     percent = low if low == high else f"{low} to {high}"
     subject = f"GPU {next(iter(idle))} was" if len(idle) == 1 else f"{len(idle)} GPUs were"
-    jobs_text = "1 job" if jobs == 1 else f"{jobs} jobs"
+    jobs_text = "1 job" if job_count == 1 else f"{job_count} jobs"
     if len(idle) > 1:
         jobs_text += " each"
     symptom = f"{subject} busy for only {percent} % of the last 5 minutes with {jobs_text}"

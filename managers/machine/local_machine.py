@@ -33,7 +33,7 @@ class LocalMachine:
 
     @property
     def conditions(self) -> tuple[Condition, ...]:
-        """What stops the machine or slows it down. A full disk needs no forecast."""
+        """The conditions that stop or slow the machine. The disk forecast is left out once the disk is full."""
         if self.resources is None:
             return ()
         is_full = self.resources.is_disk_low

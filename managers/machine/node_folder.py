@@ -49,7 +49,7 @@ class NodeFolder:
 
     @property
     def formats_file(self) -> Path:
-        """The format versions of the files that cannot hold their own."""
+        """The format versions of the files that have no version field."""
         return self.root / "data" / "formats.json"
 
     @property
@@ -119,7 +119,7 @@ class NodeFolder:
 
     @property
     def unfinished(self) -> Path:
-        """Selfplay games that stopped jobs have left to the next ones."""
+        """Unfinished selfplay games of stopped jobs, which later jobs continue."""
         return self.root / "data" / "unfinished"
 
     @property

@@ -21,7 +21,7 @@ from ringrift_core.sqlite_database import connect, translate_sqlite_errors
 from ringrift_core.storage import make_folder
 
 APPLICATION_ID = 0x52524E31  # "RRN1"
-MIGRATIONS = (  # statements that lead from each version to the next; one that was shipped is never changed
+MIGRATIONS = (  # the statements that lead from each version to the next; a released migration must never change
     (
         "CREATE TABLE node_meta (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID",
         """CREATE TABLE resource_samples (minute INTEGER PRIMARY KEY, at REAL NOT NULL,
@@ -33,7 +33,8 @@ MIGRATIONS = (  # statements that lead from each version to the next; one that w
            retry_at REAL) WITHOUT ROWID""",
     ),
 )
-# Not a migration: earlier releases ignore this table, but would refuse a new version after a rollback
+# This table is created on demand, not by a migration. After a downgrade, an earlier release ignores an unknown table,
+# but would refuse a newer format version.
 RECORDS_TABLE = """CREATE TABLE IF NOT EXISTS records (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL,
     value TEXT NOT NULL, UNIQUE (kind, name))"""
 NAME = "state of a node"
@@ -43,7 +44,8 @@ MINUTE_S = 60
 HOUR_S = 3600
 SAMPLES_S = 48 * HOUR_S  # how long samples are kept
 REFUSALS_S = 7 * 24 * HOUR_S
-AHEAD_S = 2 * HOUR_S  # rows that are further ahead than this come from a clock that was set back since
+# Rows that are dated further in the future than this come from a clock that has since been set back.
+AHEAD_S = 2 * HOUR_S
 CODES_MAX = 100  # this many refusal codes are counted per hour; further ones count as OTHER
 OTHER = "other"
 COUNT_MAX = 1 << 40  # at most this many refusals are added at once
@@ -51,7 +53,7 @@ FACTS_MAX = 256
 NAME_CHARS_MAX = 100
 VALUE_BYTES_MAX = 1 << 16  # the limit on a metadata value, as JSON
 TIME_MAX = 1e12  # unix seconds
-BUSY_S = 5.0  # wait for a lock, which only a person who inspects the file should hold
+BUSY_S = 5.0  # how long to wait for a lock, which only a person who inspects the file should hold
 
 Json = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
 StoreAction = Callable[[sqlite3.Connection], None]
@@ -196,10 +198,10 @@ class NodeStore:
         connection = connect(self.path, BUSY_S)
         self._connection = connection
 
-        (owner,) = connection.execute("PRAGMA application_id").fetchone()
+        (application_id,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
-        (tables,) = connection.execute("SELECT count(*) FROM sqlite_master").fetchone()
-        if owner != APPLICATION_ID and (owner or version or tables):
+        (table_count,) = connection.execute("SELECT count(*) FROM sqlite_master").fetchone()
+        if application_id != APPLICATION_ID and (application_id or version or table_count):
             raise StorageError(f"{self.path} belongs to another program; {DAMAGED}")
         if version > len(MIGRATIONS):
             raise StorageError(
@@ -228,9 +230,9 @@ class NodeStore:
     def _move_damaged_file(self) -> Path:
         """Rename the damaged file and its WAL files, replacing the one that was set aside before."""
         damaged_path = self.path.with_name(f"{self.path.name}.damaged")
-        for part in ("-wal", "-shm"):
+        for suffix in ("-wal", "-shm"):
             with suppress(FileNotFoundError):
-                os.replace(f"{self.path}{part}", f"{damaged_path}{part}")
+                os.replace(f"{self.path}{suffix}", f"{damaged_path}{suffix}")
         self.path.replace(damaged_path)
         return damaged_path
 

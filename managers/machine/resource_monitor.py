@@ -39,7 +39,7 @@ class ResourceSnapshot:
     gpus: GpuSnapshot = NO_GPUS
     hardware: CpuAndBootInfo = UNKNOWN
     conditions: tuple[Condition, ...] = ()  # what makes the machine play less than it could
-    unfit_reason: str = ""  # `unfit` for programs
+    unfit_reason: str = ""  # the reason code for `unfit`
 
     @property
     def is_disk_low(self) -> bool:
@@ -77,8 +77,8 @@ class ResourceMonitor:
 
         pressure = None
         if disk.free < self._floor_bytes:
-            free = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
-            text = f"only {free} left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
+            free_text = f"{disk.free // 10**6:,.0f} MB" if disk.free < 10 * GB else f"{disk.free / GB:.1f} GB"
+            text = f"only {free_text} left, but jobs need {self._floor_bytes / GB:g} GB (node.disk_floor_gb)"
             pressure = unschedulable_condition(DISK_PRESSURE, text, "free some space", disk.free)
         elif memory.free_bytes < memory_floor:
             text = f"{memory.free_bytes / GB:.1f} of {memory.total_bytes / GB:.1f} GB free"

@@ -1,4 +1,4 @@
-"""Detects what slows this machine down, each cause with the figure that proves it.
+"""Detects what slows this machine down, and reports each cause with its measurement.
 
 The node checks this itself, because only it knows when a condition began; other nodes just forward its messages.
 """
@@ -32,7 +32,7 @@ class ConditionStartTimes:
 
 
 def find_hardware_slowdowns(slowdown: ThrottlingMeasurement, gpus: Iterable[Gpu]) -> Iterator[Condition]:
-    """Yield what slows the CPU and the GPUs. These conditions are informational, as NodeSlow reports a real loss."""
+    """Yield what slows the CPU and the GPUs. These are informational, because NodeSlow warns if games are lost."""
     for gpu in gpus:
         if gpu.slowed_by_heat:
             degrees = "overheating" if gpu.celsius is None else f"at {gpu.celsius} °C"

@@ -204,7 +204,7 @@ class StateManager:
         for call in pending_calls:
             call.fail(StorageError(f"{self._store.path}: the store was closed before this call finished"))
 
-    # ---- on the thread of the file ----
+    # ---- on the store's thread ----
 
     def _run_store_thread(self, opening: _StoreCall) -> None:
         batch = [opening]

@@ -9,7 +9,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 LOOK_BACK_S = 6 * 3600.0  # the disk forecast uses the samples of this period
 SPAN_MIN_S = 3600.0  # the samples must span this long, because games and nets come and go by the hour
 SOON_S = 24 * 3600.0  # a disk that fills up later is not reported
-URGENT_H = 3.0  # a later forecast is only informational: a rented machine is often returned by then
+# A disk that fills up after more hours than this is only informational: a rented machine is often gone by then.
+URGENT_H = 3.0
 GB = 1e9
 # Refusals of signed calls that a retry cannot fix, with what to do (docs/design/security.md)
 CALLS = {
@@ -46,11 +47,11 @@ def forecast_disk_full(samples: Sequence[ResourceSample], floor_bytes: int) -> C
 
     # Compare the medians of the first and last quarter, because one fetched net or deleted shard is not a trend.
     quarter = len(samples) // 4
-    earlier = samples[:quarter]
-    later = samples[-quarter:]
-    passed_s = median(sample.at for sample in later) - median(sample.at for sample in earlier)
-    free_bytes = median(sample.disk_free_bytes for sample in later)
-    loss_per_s = (median(sample.disk_free_bytes for sample in earlier) - free_bytes) / passed_s
+    first_quarter = samples[:quarter]
+    last_quarter = samples[-quarter:]
+    passed_s = median(sample.at for sample in last_quarter) - median(sample.at for sample in first_quarter)
+    free_bytes = median(sample.disk_free_bytes for sample in last_quarter)
+    loss_per_s = (median(sample.disk_free_bytes for sample in first_quarter) - free_bytes) / passed_s
     left_bytes = free_bytes - floor_bytes
     if loss_per_s <= 0 or left_bytes <= 0 or left_bytes / loss_per_s > SOON_S:
         return None

@@ -22,7 +22,8 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.elo_conversion import to_multiplayer_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
-WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
+# The statuses of nets that may still be promoted, the nearest to promotion first.
+WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)
 
 
 def build_node_rows(
@@ -34,7 +35,8 @@ def build_node_rows(
 ) -> Iterator[status_records.NodeRow]:
     """Yield a row for each member, in the order of joining.
 
-    `own` and `versions` describe this node. Only the leader knows the versions and resources of the others.
+    `own` is this node's name, and `versions` are its versions. `silent` has a message for each node that is out of
+    contact. Only the leader knows the versions and resources of the others.
     """
     selector = NodeSelector(state)
     for member in state.members.values():
@@ -87,14 +89,14 @@ def build_champion_rows(games: Iterable[status_records.GameStatus]) -> dict[str,
 
 
 def build_elo_status(learner: Learner) -> status_records.EloStatus:
-    """Return the champion's Elo and the best Elo of all nets, both with the gate's search."""
+    """Return the champion's Elo and the best Elo of all nets, both measured with the search that gauntlets use."""
     rating = learner.rating(learner.champion)
-    champion = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
+    champion_elo = elo_at_promotion(learner, learner.champion) if rating is None else rating.elo
     ratings = (learner.rating(sha256) for sha256 in rated_digests(learner) & learner.nets.keys())
     elos = [rating.elo for rating in ratings if rating is not None]
-    if champion is not None:
-        elos.append(champion)
-    return status_records.EloStatus(champion=champion, best=max(elos, default=None), elo_scale=learner.elo_scale)
+    if champion_elo is not None:
+        elos.append(champion_elo)
+    return status_records.EloStatus(champion=champion_elo, best=max(elos, default=None), elo_scale=learner.elo_scale)
 
 
 def champion_install_statuses(
@@ -115,8 +117,13 @@ def champion_install_status(
     members = state.members.keys() | nets.installed.keys()
     installed_nodes = {node for node in members if nets.installed.get(node, {}).get(learner.game) == champion}
     missing = tuple(sorted(node for node in members - installed_nodes if should_install_champions(state, node)))
-    awaited = {node: nets.awaited[node][champion] for node in missing if champion in nets.awaited.get(node, {})}
-    awaited |= {node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent}
+
+    pending_downloads = {
+        node: nets.awaited[node][champion] for node in missing if champion in nets.awaited.get(node, {})
+    }
+    pending_downloads |= {
+        node: PendingNetDownload(problem=nets.silent[node]) for node in missing if node in nets.silent
+    }
     receipts = [
         (node, by_digest[champion])
         for node, by_digest in nets.receipts.items()
@@ -125,7 +132,7 @@ def champion_install_status(
     return status_records.NetInstallStatus(
         nodes=tuple(sorted(installed_nodes)),
         missing=missing,
-        awaited=awaited,
+        awaited=pending_downloads,
         strategy=get_selected_strategy(settings, learner, champion),
         receipts=dict(receipts[:SMALL_CLUSTER_MAX]),
     )
@@ -151,6 +158,7 @@ def next_promotable_net(learner: Learner) -> str | None:
     """Return the digest of the net that may become champion next, if there is one."""
     for status in WAITING:
         for net in reversed(learner.nets.values()):
+            # A passed gauntlet counts only if it was played against the present champion.
             is_current = status is NetStatus.CANDIDATE or net.against == learner.champion
             if net.status is status and is_current and net.sha256 not in learner.blocked:
                 return net.sha256
@@ -161,5 +169,6 @@ def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Return the share of first places that a candidate must exceed, by opponent, for this game's player count."""
     gate = gauntlet_options(settings)
     players = ConfigKey.parse(game).players
+    # The gate's settings are two-player win rates, so they are converted to this number of players.
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
     return {name: to_multiplayer_win_rate(share, players) if 0 < share < 1 else share for name, share in shares.items()}

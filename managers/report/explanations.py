@@ -96,7 +96,7 @@ def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, gam
 
 
 def _describe_multi_node_training(state: ClusterState, settings: Settings) -> str:
-    """Describe shared runs. The text is empty if only one machine trains."""
+    """Say how many machines may share a training run. The text is empty if only one machine trains."""
     if state.schema_version < TrainingChildTask.SINCE:
         return ""
     batch = GROUP_BATCH_MAX if settings.training.batch_size == "auto" else settings.training.batch_size

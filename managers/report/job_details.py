@@ -94,10 +94,10 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
         case JobStatus.LEASED:
             return f"assigned to {job.node}, not confirmed yet"
         case JobStatus.RUNNING:
-            group = describe_group(around.state, around.settings, job)
-            parts = _describe_gauntlet_helpers(job, around.state)
-            text = f"running on {job.node}: {_describe_task(job)}{parts}"
-            return f"{text}; {group}" if group else text
+            group_text = describe_group(around.state, around.settings, job)
+            helpers_text = _describe_gauntlet_helpers(job, around.state)
+            text = f"running on {job.node}: {_describe_task(job)}{helpers_text}"
+            return f"{text}; {group_text}" if group_text else text
         case JobStatus.SUCCEEDED:
             if isinstance(job.outcome, tasks.GauntletOutcome):
                 return f"{describe_verdict(job.outcome)}{_describe_gauntlet_helpers(job, around.state)}"
@@ -159,7 +159,8 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
 def _describe_task(job: Job) -> str:
     match job.task:
         case tasks.SelfplayTask() as task:
-            has_net = task.model not in tasks.NET_FREE_EVALUATORS  # the job takes later ones while it runs
+            # A job with a net switches to newer nets while it runs.
+            has_net = task.model not in tasks.NET_FREE_EVALUATORS
             return f"games of {task.game}{', at first' if has_net else ''} with {task.model[:16]}"
         case tasks.TrainingTask() as task:
             return f"{task.steps} steps on {task.rows_made} rows of {task.game}"
@@ -187,10 +188,10 @@ def _describe_gauntlet_helpers(job: Job, state: ClusterState) -> str:
 
 
 def _matches_filter(job: Job, job_filter: JobFilter) -> bool:
-    by_status = job_filter.status in {None, job.status.value, "ended" if job.status in ENDED else "active"}
-    by_net = job_filter.net is None or (job_net_digest(job) or "").startswith(job_filter.net)
-    by_game_and_node = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
-    return by_status and by_net and by_game_and_node and job_filter.kind in {None, job.kind}
+    matches_status = job_filter.status in {None, job.status.value, "ended" if job.status in ENDED else "active"}
+    matches_net = job_filter.net is None or (job_net_digest(job) or "").startswith(job_filter.net)
+    matches_game_and_node = job_filter.game in {None, job.game} and job_filter.node in {None, job.node}
+    return matches_status and matches_net and matches_game_and_node and job_filter.kind in {None, job.kind}
 
 
 def _event_job_ids(entry: JournalEntry) -> set[object]:

@@ -17,4 +17,4 @@ class JobDetail(JobStatusRow):
     outcome: dict[str, object] | None
     history: tuple[EventRow, ...]  # the job's events that are still kept, the oldest first
     why: Line
-    cause: str | None = None  # `reason` for programs: a JobEndCause
+    cause: str | None = None  # the machine-readable form of `reason`, a JobEndCause

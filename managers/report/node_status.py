@@ -158,19 +158,22 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
     status = _status_without_conditions(inputs)
     derived = tuple(_derive_dated_conditions(inputs, status))
     conditions = dedupe_conditions((*derived, *inputs.conditions))
-    own = [condition for condition in conditions if not condition.forwarded]
+    own_conditions = [condition for condition in conditions if not condition.forwarded]
     status = status.model_copy(update={"conditions": tuple(conditions)})
 
     games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
-    if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds without workers
+    if any(
+        condition.type is ConditionType.NO_COMPUTE for condition in own_conditions
+    ):  # no forecast holds without workers
         games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
 
-    # The released lists are rendered last, so that nothing above can depend on them.
-    notes = (one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES)
+    # `findings`, `waits` and `notes` are older views of the conditions. They are rendered last, so that nothing above
+    # can depend on them.
+    notes = (one_line(condition.summary) for condition in own_conditions if condition.type in NOTE_TYPES)
     update = {
         "games": games,
         "conditions": pick_top_conditions(conditions, status_records.CONDITIONS_MAX),
-        "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
+        "findings": tuple(islice(render_findings(own_conditions), status_records.FINDINGS_MAX)),
         "waits": tuple(map(render_wait_row, inputs.waits[: status_records.WAITS_MAX])),
         "notes": (*notes, *status.notes),
     }
@@ -193,8 +196,8 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
     builder = _GameStatusBuilder(inputs)
     game_rows = tuple(builder.build_game_status(game) for game in inputs.games)
     nodes = cluster_status.build_node_rows(state, node, inputs.silent, inputs.versions, known_nodes)
-    others = tuple(row for row in nodes if not row.self)
-    alive = tuple(peer for peer in others if peer.alive)
+    peers = tuple(row for row in nodes if not row.self)
+    alive_peers = tuple(peer for peer in peers if peer.alive)
     leader = state.roles.get(LEADER)
     return status_records.NodeStatus(
         running=inputs.running,
@@ -208,10 +211,10 @@ def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatu
         can_finalize=inputs.can_finalize,
         voters=inputs.voters,
         missing_voters=inputs.missing_voters,
-        alive_peers=tuple(peer.node_id for peer in alive),
-        alive_hosts=tuple(peer.addresses[0] for peer in alive if peer.addresses),
-        alive_peer_count=len(alive),
-        peers=select_listed_peers(others),
+        alive_peers=tuple(peer.node_id for peer in alive_peers),
+        alive_hosts=tuple(peer.addresses[0] for peer in alive_peers if peer.addresses),
+        alive_peer_count=len(alive_peers),
+        peers=select_listed_peers(peers),
         self=_build_self_status(inputs),
         versions=inputs.versions,
         session=inputs.session,
@@ -263,6 +266,8 @@ class _GameStatusBuilder:
         self._pace = LearningLoopTuner(inputs.settings)
         self._progress = {name: activity.job_progress.progress for name, activity in inputs.work.items()}
         self._shares = self._scheduler.target_shares(inputs.state, inputs.now)
+
+        # Give each game's estimator only the finished jobs that matter to it.
         self._finished_jobs: dict[str, dict[str, Job]] = {game: {} for game in inputs.games}
         for name, job in inputs.state.jobs.finished.items():
             if job.kind != "selfplay" and job.game in self._finished_jobs:
@@ -283,8 +288,8 @@ class _GameStatusBuilder:
         learner = eta.state.learner(game)
         selfplay_metrics = [eta.job_progress_metrics(job) for job in state.jobs.active_for_game(game, "selfplay")]
         signals = self._signals.compute_signals(state, game, inputs.now)
-        total = learner.total_data_without_nodes(inputs.withdrawn)
-        unsaved_games = self._uncounted_games(game, total.games, selfplay_metrics)
+        data_totals = learner.total_data_without_nodes(inputs.withdrawn)
+        unsaved_games = self._uncounted_games(game, data_totals.games, selfplay_metrics)
         rate = self._selfplay_rate(game, selfplay_metrics)
 
         # Unsaved games bring the next run closer, but it cannot start before they are counted.
@@ -307,9 +312,9 @@ class _GameStatusBuilder:
             candidates=_recent_candidates(learner),
             nets=len(learner.nets),
             champions=count_promotions(learner),
-            games=total.games,
-            rows=total.rows,
-            evaluations=total.evaluations,
+            games=data_totals.games,
+            rows=data_totals.rows,
+            evaluations=data_totals.evaluations,
             new_games=signals.new_games,
             unsaved_games=unsaved_games,
             games_wanted=signals.games_wanted,
@@ -345,7 +350,7 @@ class _GameStatusBuilder:
         """Return the rate at which games are counted or, until that is reliable, the one that the jobs report."""
         inputs = self._inputs
         per_h = inputs.games_per_h.get(game)
-        # The first counts include the wait for the compiler.
+        # Until learning has started, the counted rate is too low: it includes the time spent compiling kernels.
         if not (per_h and inputs.state.learner(game).has_learning_started):
             per_h = _reported_games_per_h(selfplay_metrics) or per_h
         return SelfplayRate(per_h, inputs.games_spread.get(game))

@@ -31,11 +31,12 @@ from managers.state.cluster_state import ClusterState, CommandResult, is_large_c
 
 SUSPENDED_S = 600.0  # a longer gap between two updates means that the machine was asleep
 GAME_SETTINGS = frozenset({"games", "paused_games"})
-SETTLED_S = 120.0  # other nodes get this long after the start to join and copy the state
-HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
-UNHEALTHY_NODES_MAX = 20  # nodes that `/health` names
+# Risks to the state are reported only after this uptime, so that other nodes can join and copy it first.
+SETTLED_S = 120.0
+HEALTH_CONDITIONS_MAX = 12  # limits the size of `/health`, of which other nodes read at most 64 KiB
+UNHEALTHY_NODES_MAX = 20  # `/health` names at most this many nodes
 FRESH_S = 1.0  # a request may get a status that is up to this old
-NODE_S = 0.5  # in a large cluster, each member lets an unrequested status get this much older
+NODE_S = 0.5  # in a large cluster, the time between two unrequested rebuilds grows by this much per member
 IDLE_AGE_MAX_S = 60.0
 REFRESH_TIMEOUT_S = 1.0  # if a rebuild takes longer, the request gets the previous status
 Monotonic = Callable[[], float]
@@ -130,7 +131,8 @@ class StatusCache:
         now = self._node.clock()
         node = self._node.name
         snapshot = self._node.membership.nodes_snapshot(self.state, self._monotonic())
-        degraded = {  # gossip carries only a short code, and only for services
+        # Gossip carries only a short health code, so a member that seems healthy may have forwarded a problem.
+        degraded = {
             condition.node: f"degraded: {condition.message}"
             for condition in reversed(self._forwarded)
             if snapshot.health.get(condition.node, "ok") == "ok"
@@ -149,8 +151,8 @@ class StatusCache:
 
     def _health(self, services: Iterable[ServiceStatus]) -> Health:
         problem = self._pipeline.consensus.write_problem
-        own = filter(degrades_health, self._node.conditions.observed)
-        warnings = (condition.summary for condition in pick_top_conditions(own, HEALTH_CONDITIONS_MAX))
+        degrading_conditions = filter(degrades_health, self._node.conditions.observed)
+        warnings = (condition.summary for condition in pick_top_conditions(degrading_conditions, HEALTH_CONDITIONS_MAX))
         return compute_health(
             services, problem, warnings, halted=self.state.halt is not None, nodes=self._unhealthy_nodes
         )
@@ -228,7 +230,7 @@ class StatusCache:
 
         self._sampled = tuple(self._collect_own_conditions())
         self._forwarded = pick_top_conditions(self._node.member_conditions, status_records.CONDITIONS_MAX)
-        active = self._node.conditions.refresh()
+        active_conditions = self._node.conditions.refresh()
 
         # The health lists the unhealthy nodes, so it is computed again below, once they are known.
         services = tuple(self._node.service_statuses.values())
@@ -253,7 +255,7 @@ class StatusCache:
             services=services,
             waits=self._node.wait_conditions,
             conditions=(*self._node.conditions.observed, *self._forwarded),
-            condition_since={condition.key: condition.since for condition in active},
+            condition_since={condition.key: condition.since for condition in active_conditions},
             resumed_at=self._resume_times.update(self.state, self._node.settings.active_games, now),
             resources=self._node.machine.resources,
             work=collect_job_activity(pipeline),

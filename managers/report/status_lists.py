@@ -1,4 +1,4 @@
-"""Renders conditions as the released lists `findings`, `waits` and `notes` of `/status`, and `causes` of `/nodes`."""
+"""Renders conditions in their older forms: `findings`, `waits` and `notes` in `/status`, and `causes` in `/nodes`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
@@ -10,7 +10,7 @@ from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 
-# nodes of version 0.1.0 cannot read a response with another kind
+# This list is fixed, because nodes of version 0.1.0 cannot read a response with any other kind.
 CauseKind = Literal["silent", "heat", "quota", "disk", "clock", "twin", "network", "memory", "version", "work"]
 
 FINDING_KINDS = {
@@ -91,14 +91,14 @@ class SlowdownCause(StateRecord):
     """Why a machine plays less than it should."""
 
     kind: CauseKind
-    text: Line  # a sentence with the figure that proves it
-    value: float | None = None  # that figure, for sorting; docs/reference/http.md has the units
+    text: Line  # a sentence that includes the measurement
+    value: float | None = None  # the measurement as a number, for sorting; docs/reference/http.md has the units
     since: float | None = None  # unix seconds; None: not known
     remedy: RemedyButton | None = None
 
 
 def render_findings(conditions: Iterable[Condition]) -> Iterator[FindingRow]:
-    """Yield a `findings` row for each of a node's own conditions that has a released kind."""
+    """Yield a `findings` row for each of a node's own conditions that has a matching kind of finding."""
     for condition in conditions:
         text = condition.message
         game = condition.game
@@ -122,7 +122,7 @@ def render_wait_row(condition: Condition) -> WaitReasonRow:
 
 
 def render_slowdown_causes(conditions: Iterable[Condition], node: str) -> Iterator[SlowdownCause]:
-    """Yield a `causes` row for each condition of a machine that has a released kind."""
+    """Yield a `causes` row for each condition of a machine that is listed in CAUSE_KINDS."""
     for condition in conditions:
         if kind := CAUSE_KINDS.get(condition.type) or CAUSE_KINDS.get(condition.reason):
             text = condition.summary

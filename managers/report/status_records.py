@@ -51,10 +51,10 @@ class ChampionStatus(StateRecord):
     elo_at_start: float | None  # the estimate when it became champion; None if the search version has changed since
     win_rates: tuple[OpponentResult, ...]  # results of the gauntlet that promoted it, while the state keeps them
     previous: str | None  # what a rollback would install
-    ablations: tuple[AblationResult, ...] = ()  # what a first champion played after `win_rates`
+    ablations: tuple[AblationResult, ...] = ()  # the additional matchups that a first champion played in its gauntlet
     vs_bundled: BundledNetResult | None = None
     unrated_reason: str = ""  # why `vs_bundled` is missing (learning/champion_strength.py)
-    unrated_text: Line = ""  # the same for people, to follow the champion's name
+    unrated_text: Line = ""  # that reason in words, which follow the champion's name in a sentence
     rated_at: float | None = None  # when it was rated on the ladder
     elo_scale: EloScale = "old"  # the scale of every Elo of this game; nodes of 0.4.0 send none
     elo_bound: EloBound | None = None
@@ -103,7 +103,7 @@ class GameStatus(StateRecord):
     game: str
     phase: Literal["bootstrap", "learning"]
     champion: ChampionStatus | None
-    champions: int  # how many there have been, with those that were rolled back
+    champions: int  # the number of champions so far, including those that were rolled back
     current: str | None  # the net that plays selfplay
     selfplay_with: str  # that net or, before there is one, the built-in player
     candidates: tuple[CandidateStatus, ...]  # the latest first
@@ -214,9 +214,11 @@ class NetInstallStatus(StateRecord):
 
     nodes: tuple[str, ...]  # the nodes whose canonical file has the net's digest
     missing: tuple[str, ...]  # other nodes, which should have it
-    awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)  # what those nodes report
+    # The download progress or problem of the missing nodes, where known.
+    awaited: dict[str, PendingNetDownload] = Field(default_factory=dict)
     strategy: str = "hybrid"  # the sync strategy for this net
-    receipts: dict[str, NetDownloadReceipt] = Field(default_factory=dict)  # by node; large clusters: neighbours only
+    # How each node downloaded the net. In a large cluster, only this node's neighbours are listed.
+    receipts: dict[str, NetDownloadReceipt] = Field(default_factory=dict)
 
 
 class EloStatus(StateRecord):
@@ -256,21 +258,23 @@ class NodeRow(StateRecord):
     spot: bool = False  # a machine that its provider may take away at any time
     addresses: tuple[Line, ...] = ()  # where other nodes reach it, the best address first
     unfit: Line = ""  # why it gets no jobs; "" when no reason is known
-    unfit_reason: str = ""  # the same for programs, where known
+    unfit_reason: str = ""  # the reason code for `unfit`, if known
     # from its latest heartbeat; only the leader has this, and only for other nodes
     resources: NodeResources | None = None
     health: str | None = None  # as it reports it: `ok`, or `degraded` or `failing` with a cause; None: unknown
     heard_ago_s: float | None = None  # time since it was last heard; None: unknown
-    round_trip_s: float | None = None  # round-trip time of a heartbeat; known where `resources` is
-    clock_ahead_s: float | None = None  # how far its clock is ahead of the leader's; known where `resources` is
+    round_trip_s: float | None = None  # the round-trip time of a heartbeat; available only together with `resources`
+    # How far its clock is ahead of the leader's; available only together with `resources`.
+    clock_ahead_s: float | None = None
     games_per_h: float | None = None  # rate of new games that count; None: not measured yet
     # its speed relative to the fastest node at the same jobs, which has 1; None: not measured yet
     speed: float | None = None
     gpu_devices: tuple[GpuReport, ...] = ()  # every node knows its own GPUs, and the leader knows all from heartbeats
     # Only `/nodes` fills the next three fields (slowdowns.py). For other nodes, they are what the leader knows.
     hardware: Line = ""  # processor, cores and GPUs in short; the same for comparable machines
-    expected_per_h: float | None = None  # new games that it should make; None: no other machine shows it yet
-    causes: tuple[SlowdownCause, ...] = ()  # why it makes fewer
+    # The games per hour that it should play; None if there is no machine to compare it with.
+    expected_per_h: float | None = None
+    causes: tuple[SlowdownCause, ...] = ()  # why it plays fewer games than expected
 
 
 class OwnMachineStatus(StateRecord):
@@ -284,7 +288,7 @@ class OwnMachineStatus(StateRecord):
     memory_bytes: int | None
     cpu_percent: float | None
     unfit: Line = ""  # why no job is started here
-    unfit_reason: str = ""  # the same for programs, where known
+    unfit_reason: str = ""  # the reason code for `unfit`, if known
     gpus: tuple[GpuReport, ...] = ()  # the GPUs that this node may use
     gpus_total: int = 0
     gpu_trouble: Line = ""  # why the data on the GPUs is missing or stale
@@ -302,7 +306,7 @@ class NodeStatus(StateRecord):
     """The whole status of a node."""
 
     form: str = STATUS_FORMAT
-    running: bool  # False: read from the folder, no node works there
+    running: bool  # False if the status was read from the data folder of a stopped node
     node_id: str
     role: str  # leader or follower; none: not running, or without a leader
     leader_id: str | None
@@ -312,9 +316,9 @@ class NodeStatus(StateRecord):
     schema_version: int = 1  # the schema of the replicated state
     can_finalize: bool = False  # only on the leader: all members support a newer schema
     voters: tuple[str, ...]  # nodes that vote in the consensus; none in a cluster of one
-    missing_voters: tuple[str, ...] = ()  # those that this node is not connected to, if it votes itself
+    missing_voters: tuple[str, ...] = ()  # the voters to which this node is not connected; set only if it votes itself
     alive_peers: tuple[str, ...]  # other nodes that are alive
-    alive_hosts: tuple[str, ...]  # HOST:PORT of those that have one
+    alive_hosts: tuple[str, ...]  # the HOST:PORT of each live peer that has an address
     alive_peer_count: int
     peers: tuple[NodeRow, ...]  # the other nodes
     self: OwnMachineStatus
@@ -347,7 +351,7 @@ class NodeStatus(StateRecord):
     findings: tuple[FindingRow, ...]
     missing: tuple[MissingShards, ...] = ()
     recent: tuple[ActivityLine, ...]  # what happened recently, for people; the latest last
-    recent_events: tuple[EventRow, ...]  # the same for programs, and more
+    recent_events: tuple[EventRow, ...]  # the latest events, for programs
     notes: tuple[Line, ...] = ()  # what was found at the start, such as a port that was taken
 
 

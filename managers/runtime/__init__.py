@@ -6,4 +6,4 @@ or peers. Open first: supervisor.py, every.py.
 
 from managers.runtime.every import every
 
-__all__ = ["every"]  # the function, which hides the module of that name
+__all__ = ["every"]  # exports the function `every`, which shadows the module of the same name

@@ -19,16 +19,16 @@ async def await_unless_impossible(
     """
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()
-    end_s = loop.time() + limit_s
+    deadline = loop.time() + limit_s
     pause_s = PATIENCE_S
     try:
         while True:
-            left_s = end_s - loop.time()
+            left_s = deadline - loop.time()
             await asyncio.wait({task}, timeout=min(pause_s, max(0.0, left_s)))
             if task.done():
                 return task.result()
             reason = why_impossible()
-            if reason or loop.time() >= end_s:
+            if reason or loop.time() >= deadline:
                 raise TimeoutError(reason or f"no answer in {limit_s:g} s")
             pause_s = CHECK_S
     finally:

@@ -141,7 +141,7 @@ class CircuitBreaker:
             record.test_calls = 0
 
     def forget(self, target: str) -> None:
-        """Reset a target's circuit, because the target is no longer the one that failed."""
+        """Forget a target's failures and close its circuit, even if the circuit is open."""
         self._records.pop(target, None)
 
     def circuit(self, target: str) -> CircuitState:

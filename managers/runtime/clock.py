@@ -1,8 +1,8 @@
 """The node's clock: unix seconds that never decrease, and that a change of the machine's clock alone does not move.
 
-It is set at startup and then follows the time since boot, which includes sleep. Where the system hides a pause, as for
-a virtual machine on a sleeping host, the machine's clock jumps ahead. That looks the same as a wrong clock, so this one
-follows only once another node has that time too. `machine_ahead_s` reports the difference meanwhile.
+It is set at startup and then follows the time since boot, which includes sleep. Some pauses are missing from that
+time, as when the host of a virtual machine sleeps. The machine's clock then jumps ahead, just as a wrong clock would.
+So the node's clock catches up only when a peer confirms the new time. Until then, `machine_ahead_s` shows the gap.
 """
 
 import sys
@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 
 AGREEMENT_S = 60.0  # two clocks agree if they differ by at most this much
-STEP_MIN_S = 5.0  # a smaller lag is harmless
-# Every Linux has this clock, but some of conda's Pythons lack its name.
+STEP_MIN_S = 5.0  # the clock catches up only if it is at least this far behind
+# Linux always has CLOCK_BOOTTIME (number 7), but some of conda's Python builds do not define the constant.
 BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", 7 if sys.platform == "linux" else time.CLOCK_MONOTONIC)
 
 
@@ -45,7 +45,7 @@ class SteadyClock:
         return self._wall() - self()
 
     def catch_up_with_peer(self, peer_time: float) -> float:
-        """Step forward if another node's clock and this machine's agree that it is later. Return the seconds."""
+        """Move forward if a peer's clock and this machine's agree that it is later. Return the step in seconds."""
         wall = self._wall()
         step_s = min(wall, peer_time) - self()
         if step_s < STEP_MIN_S or abs(wall - peer_time) > AGREEMENT_S:

@@ -156,7 +156,7 @@ class Condition(StateRecord):
     type: ConditionType
     reason: Reason = ""  # the cause in CamelCase, such as Overdue
     severity: Severity = Severity.WARNING
-    message: Line  # what is wrong, with the figure that proves it
+    message: Line  # what is wrong, with the measurement that shows it
     detail: Line = ""  # the cause, if the message does not give it
     remedy: Line = ""  # what to do
     node: Line = ""  # the affected node; "": the whole cluster
@@ -164,7 +164,7 @@ class Condition(StateRecord):
     subject: Line = ""  # what else distinguishes it from others of its type: a file, a service, a duty
     since: Time | None = None  # when it began; the registry sets it unless the source knows
     value: float | None = None  # the figure in the message, for programs
-    forwarded: bool = False  # `node` reported it to the leader
+    forwarded: bool = False  # True if the leader received it in a heartbeat of `node`
 
     @property
     def key(self) -> ConditionKey:
@@ -285,7 +285,10 @@ def dedupe_conditions(conditions: Iterable[Condition]) -> list[Condition]:
 
 
 def pick_top_conditions(conditions: Iterable[Condition], count: int) -> tuple[Condition, ...]:
-    """Pick at most `count` conditions, the most severe first. Types take turns, so a frequent one hides no other."""
+    """Pick at most `count` conditions, the most severe first.
+
+    They are picked from each type in turn, so that a frequent type does not crowd out the others.
+    """
     ordered = sort_by_severity(conditions)
     type_counts = Counter[ConditionType]()
     turns = []  # the n-th condition of a type gets turn n

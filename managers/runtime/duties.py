@@ -16,7 +16,8 @@ from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
 from ringrift_core.errors import RingriftError
 
-POLL_GAP_MAX_S = 10.0  # polls are a second apart; the rest of a longer gap is sleep or a clock step
+# A gap between two polls counts for at most this long; the rest is due to sleep or a clock change.
+POLL_GAP_MAX_S = 10.0
 
 DutyState = Literal["idle", "ok", "failing", "overdue"]  # idle: no work is pending
 
@@ -30,7 +31,8 @@ class DutySpec:
     title: str  # starts a sentence, such as "Training of {game}"
     remedy: str
     severity: Severity = Severity.WARNING
-    failures_max: int | None = None  # this many failures in a row are reported before the deadline
+    # After this many failures in a row, the duty is reported without waiting for its deadline.
+    failures_max: int | None = None
     is_cluster_wide: bool = False  # its condition names no node
 
 
@@ -96,13 +98,13 @@ class Duty:
     @contextmanager
     def track_attempt(self) -> Iterator[None]:
         """Record the block as a success, unless it raises or records a failure."""
-        failures = self._failures
+        failures_before = self._failures
         try:
             yield
         except (RingriftError, OSError) as error:  # other exceptions leave the duty to become overdue
             self.record_failure(str(error) or type(error).__name__)
             raise
-        if self._failures <= failures:
+        if self._failures <= failures_before:
             self.record_success()
 
     def advance_time(self, elapsed_s: float) -> None:
@@ -208,7 +210,7 @@ class DutyRegistry:
         del self._duties[duty.spec.name, duty.game]
 
     def add_pre_poll_hook(self, observer: Callable[[], None]) -> None:
-        """Call a function before each poll, to record outcomes that no single piece of work sees; it must be quick."""
+        """Call a quick function before each poll. It can record outcomes that the work itself does not observe."""
         self._observers.append(observer)
 
     @property

@@ -1,7 +1,7 @@
 """Runs all periodic loops, without drift; missed ticks are skipped.
 
-All loops of an event loop share one grid, which begins with the first of them, so an idle process wakes up once for all
-that is due, not once for each. A slow run shifts no tick; ticks that pass during a run are skipped. Time is that of the
+All periodic loops count their ticks from the same starting time, so an idle process wakes up only once for all work
+that is due. A slow run does not shift later ticks, and ticks that pass during it are skipped. Time is that of the
 running event loop (tests use a loop with virtual time). Errors propagate to the Supervisor.
 """
 
@@ -17,7 +17,8 @@ from ringrift_core.errors import InvalidArgumentError
 if TYPE_CHECKING:  # commands import this package, and start faster without numpy
     import numpy as np
 
-_ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()  # where each grid begins
+# The time from which ticks are counted, for each event loop.
+_ORIGINS: WeakKeyDictionary[asyncio.AbstractEventLoop, float] = WeakKeyDictionary()
 
 
 async def every(
@@ -89,17 +90,17 @@ def next_tick_time(origin: float, interval_s: float, now: float) -> float:
     """Return the first time `origin + n * interval_s` that is later than `now`."""
     ticks = math.floor((now - origin) / interval_s) + 1
     due = origin + ticks * interval_s
-    return due if due > now else origin + (ticks + 1) * interval_s  # rounding may end on now
+    return due if due > now else origin + (ticks + 1) * interval_s  # a rounding error may make `due` equal to `now`
 
 
 def _tick_origin() -> float:
-    """Return the start of the running event loop's grid, which is the time of the first call."""
+    """Return the time from which this event loop's ticks are counted, which is the time of the first call."""
     loop = asyncio.get_running_loop()
     return _ORIGINS.setdefault(loop, loop.time())
 
 
 async def _sleep_until_due_or_woken(wake: asyncio.Event | None, due: float) -> None:
-    """Wait until `due`, or until woken; other tasks can run in any case."""
+    """Wait until `due` or until `wake` is set. Always yield to other tasks at least once."""
     wake = wake or asyncio.Event()
     timer = asyncio.get_running_loop().call_at(due, wake.set)
     try:

@@ -40,11 +40,15 @@ def compute_health(
     It is failing if a critical service is down or stalled, or if the state cannot be written (`write_problem`). `nodes`
     says what is wrong with nodes of the cluster, which does not affect this node's status.
     """
-    down = [service for service in services if service.state not in HEALTHY_STATES or service.stalled]
-    reasons = [f"{service.name} {_describe_service_problem(service)}" for service in down if service.critical]
+    unhealthy_services = [service for service in services if service.state not in HEALTHY_STATES or service.stalled]
+    reasons = [
+        f"{service.name} {_describe_service_problem(service)}" for service in unhealthy_services if service.critical
+    ]
     if write_problem:
         reasons.append(f"the cluster's state cannot be saved: {write_problem}")
-    degraded = [f"{service.name} {_describe_service_problem(service)}" for service in down if not service.critical]
+    degraded = [
+        f"{service.name} {_describe_service_problem(service)}" for service in unhealthy_services if not service.critical
+    ]
 
     status: Literal["ok", "halted", "failing"] = "ok"
     if reasons:

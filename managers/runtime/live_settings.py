@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class _ResolvedSettings:
-    """All that follows from one set of cluster values. It is replaced as a whole, so threads need no lock."""
+    """The settings that result from one set of cluster values. It is replaced as a whole, so threads need no lock."""
 
     values: Mapping[str, object] | None
     current: Settings
@@ -32,12 +32,16 @@ class _ResolvedSettings:
 
 
 class LiveSettings:
-    """The effective settings of one node. The local ones apply without a `source`, and while its state has none."""
+    """The effective settings of one node.
+
+    The local settings apply if there is no `source`, or while its state has no settings.
+    """
 
     def __init__(self, local: Settings, source: StateSource | None = None, *, prefer_local: bool = False) -> None:
         """Combine the local settings with those in the state of `source`.
 
-        `prefer_local` lets explicit local values win, for a command that runs a node only for its own request.
+        With `prefer_local`, explicit local values override the cluster's. It is set for a temporary node that carries
+        out a single command.
         """
         self.local = local
         self._source = source

@@ -7,7 +7,7 @@ from urllib.parse import quote
 from pydantic import BaseModel, SecretStr
 
 MASK = "***"
-# Secrets that a node recognizes without knowing them; the first group of each pattern stays
+# Patterns that recognize secrets by their form. The first group of a match is kept, and the rest is masked.
 CREDENTIAL_PATTERNS = (
     re.compile(r"(\brrv?1\.)[\w.-]{16,}"),  # join tokens and read-only tokens
     re.compile(r"(\bBearer |\bAuthorization: Basic )[\w.~+/=-]{8,}", re.IGNORECASE),
@@ -22,7 +22,7 @@ COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 
 
 def compile_secrets_pattern(secrets: Iterable[str]) -> re.Pattern[str] | None:
-    """Compile a pattern that finds the secrets, also as `repr` and URLs write them. Return None without secrets."""
+    """Compile a pattern that finds the secrets, also when escaped by `repr` or in a URL. Return None without any."""
     variants = {
         variant for secret in secrets if secret for variant in (secret, repr(secret)[1:-1], quote(secret, safe=""))
     }

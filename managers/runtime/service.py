@@ -20,7 +20,7 @@ class ServiceState(StrEnum):
     WAITING = "waiting"  # the services that it depends on are not ready
     RUNNING = "running"
     BACKOFF = "backoff"  # ended, waits before its next start
-    DONE = "done"  # returned, and ran only once
+    DONE = "done"  # it runs only once, and has finished successfully
     FAILED = "failed"  # not restarted until the cooldown has passed
     STOPPING = "stopping"
     STOPPED = "stopped"
@@ -33,7 +33,7 @@ class RestartBudget:
 
     restarts_max: int = 5  # the limit on restarts within `window_s`
     window_s: float = 300.0
-    first_s: float = 0.5  # the wait doubles with each restart in the window
+    first_s: float = 0.5  # the wait before the first restart; it doubles with each restart in the window
     delay_max_s: float = 60.0
     jitter: float = 0.5  # the wait is shortened by a random share, up to this
     cooldown_s: float = 600.0  # a service that was given up is tried again after this

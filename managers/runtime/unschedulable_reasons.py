@@ -34,5 +34,5 @@ def unschedulable_condition(reason: str, suffix: str = "", remedy: str = "", val
 
 
 def infer_reason_code(reason: str, message: str) -> str:
-    """Return the reason that a node sent or, for an earlier release, the one that its message begins with, or ""."""
+    """Return a node's reason code. Older releases send none, so it is inferred from the message, or else empty."""
     return reason or next((name for name, prefix in PREFIXES.items() if message.startswith(prefix)), "")

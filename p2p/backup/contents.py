@@ -25,7 +25,7 @@ LAYOUT = NodeFolder(Path())  # gives relative paths
 
 @dataclass(frozen=True, slots=True)
 class DataFile:
-    """A file in a data folder or in a backup. A shard stands for its manifest, too."""
+    """A file in a data folder or in a backup. For a shard, it also includes the manifest."""
 
     kind: Kind
     path: Path
@@ -46,7 +46,7 @@ class DataFile:
         return [status.st_size for status in statuses if status] if all(statuses) else []
 
     def shard_manifest_digest(self) -> str:
-        """Return the digest of a shard's manifest, which no file name covers, or "" for other kinds."""
+        """Return the digest of a shard's manifest, whose name does not contain it. Other kinds of files return ""."""
         return (file_sha256(self.paths[-1]) or "") if self.kind == "shard" else ""
 
     def find_damage(self, checksum: str = "") -> str:
@@ -99,6 +99,7 @@ def list_backup_subfolders(root: Path) -> list[Path]:
 
 def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterator[DataFile]:
     """Yield the newest shards up to a total size, leaving out those that a chosen merged shard contains."""
+    # Rank the shards by creation time. At equal times, a merged shard comes before its parts.
     ranked = []
     for shard in shards:
         if status := stat_if_exists(shard.path):
@@ -115,13 +116,13 @@ def select_newest_shards(shards: Iterable[DataFile], size_bytes: int) -> Iterato
             ranked.append((rank, shard, status.st_size, parts))
     ranked.sort(key=lambda entry: entry[0], reverse=True)
 
-    included = set[str]()
+    included_stems = set[str]()
     for _, shard, shard_bytes, parts in ranked:
-        if shard.path.stem not in included:
+        if shard.path.stem not in included_stems:
             size_bytes -= shard_bytes
             if size_bytes < 0:
                 return
-            included.update((shard.path.stem, *parts))
+            included_stems.update((shard.path.stem, *parts))
             yield shard
 
 

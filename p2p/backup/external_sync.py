@@ -29,13 +29,15 @@ from ringrift_core.storage import exists, stat_if_exists
 COMMAND = (sys.executable, "-P", "-m", "p2p.backup")
 POLL_S = 30.0  # interval between checks for the drive
 BEAT_S = 10.0  # interval of the service's heartbeat while files are copied, or while the drive is slow to respond
-# The child is killed after this many beats without progress; not timed, because the machine may sleep
+# The child is killed after this many beats without progress. Beats are counted, not seconds, because the machine may
+# sleep.
 SILENT_BEATS_MAX = 180
 COPY_MAX_S = 7 * 86_400.0  # long enough for the first backup of a large node to a slow drive
 HOUR_S = 3600.0
 RETRY_S = 600.0  # delay after a failed backup, unless the backup interval is shorter
 POSTPONED_MAX = 10  # a temporary cause counts as a failure once it has postponed this many attempts in a row
-MISSED_MAX = 24  # the drive may be absent without a warning for this many intervals, or hours if that is less
+# The drive may be absent without a warning for this many backup intervals, each counted as at most an hour.
+MISSED_MAX = 24
 LINES_MAX = 5  # how many last lines of the child's output are logged
 BACKUP = DutySpec(
     "backup",
@@ -61,12 +63,13 @@ class BackupScheduler:
         self._role = role
         self._clock = clock
         self._duty = duties.register(BACKUP, self._overdue_after_s)
-        # In a shared folder the backup may always be recent, yet lack this node's games.
+        # This node keeps its own schedule: other nodes may keep a shared backup recent, but without this node's games.
         self._due_at = clock() + self._interval_s
         self._has_tried = False
         self._attempts = 0  # failed attempts since the last success
         self._disconnected = ""  # why the folder is not available
-        self._is_drive_known = False  # a folder that was never there may be mistyped, so it gets no day of grace
+        # Only a drive that has been seen gets the long grace period, because an unknown folder may be mistyped.
+        self._is_drive_known = False
 
     @property
     def service(self) -> Service:
@@ -105,7 +108,8 @@ class BackupScheduler:
         return self._interval_s + grace_s + 2 * POLL_S
 
     async def _is_due(self, beat: Beat) -> bool:
-        # A dead network share blocks for good. Restarting this service would only leak threads; the duty reports it.
+        # A dead network share blocks the thread forever. Keep sending beats, because restarting this service would only
+        # leak threads. The duty reports the stall.
         inspection = asyncio.ensure_future(asyncio.to_thread(self._inspect_drive))
         while not (await asyncio.wait({inspection}, timeout=BEAT_S))[0]:
             beat()
@@ -129,8 +133,8 @@ class BackupScheduler:
         self._is_drive_known |= is_present or bool(unmounted)
         if not is_present:
             return f"{self._target} does not exist", None
-        header = stat_if_exists(self._target / HEADER)
-        return unmounted, header.st_mtime if header else None
+        header_stat = stat_if_exists(self._target / HEADER)
+        return unmounted, header_stat.st_mtime if header_stat else None
 
     async def _acquire_writer_role(self) -> bool:
         """Take the writer's role or renew its lease. Return False only if another node has it.
@@ -171,6 +175,7 @@ class BackupScheduler:
                 if text := line.decode(errors="replace").strip():
                     lines.append(text)
                 else:
+                    # An empty line is the child's sign of progress.
                     silent_beats = 0
                     self._duty.record_progress()
             return await process.wait()

@@ -41,7 +41,7 @@ def describe_unmounted_drive(folder: NodeFolder, target: Path) -> str:
 
 
 def record_mount_point(folder: NodeFolder, target: Path) -> None:
-    """Record the mount point of a backup, unless the node's data is below it too."""
+    """Record the mount point of a backup, unless the node's data folder is under the same mount point."""
     target = target.resolve()
     mount_point = next(filter(os.path.ismount, (target, *target.parents)))
     try:

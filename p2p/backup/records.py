@@ -81,7 +81,7 @@ def update_records(folder: NodeFolder, state: ClusterState, backup: Path) -> Bac
         stored = read_records(backup)
     except UnreadableError:
         raise
-    except StorageError as error:  # it may hold what only other nodes knew, so a person decides
+    except StorageError as error:  # the damaged file may hold records of other nodes, so it is not overwritten
         raise StorageError(f"{error}; delete it, then back up every node that uses this folder") from error
 
     earlier_records = stored or BackupRecords()

@@ -36,8 +36,8 @@ from ringrift_core.selfplay.shard_merge import find_contained_shards
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
 CLIENT = "restore"  # client name of the commands that remove the old nodes
-SNAPSHOTS = 2  # as many as a log keeps, in case one becomes unreadable
-EMPTY_RECORD = b"restored"  # a snapshot follows a record; this one changes nothing
+SNAPSHOTS = 2  # a log keeps this many snapshots, in case one becomes unreadable
+EMPTY_RECORD = b"restored"  # every snapshot needs a log record before it; this record changes nothing
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult
     restore_guest_records(contents.records, contents.files, folder)
     ledger = _restore_ledger(contents, folder, max(now, contents.header.at, contents.state.now))
 
-    # If the drive has gone meanwhile, its files have only seemed to be damaged.
+    # Check that the drive is still there. If it is gone, intact files may have been skipped as damaged.
     latest_header = read_backup_header(contents.root)
     if latest_header is None:
         raise StorageError(f"{backup} was unmounted or removed during the restore: reconnect it and try again")
@@ -95,7 +95,7 @@ def restore(backup: Path, folder: NodeFolder, now: float = 0.0) -> RestoreResult
 def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id: str) -> bool:
     """Return whether the cluster of a node was restored or recovered from another one.
 
-    Only its first node has the lineage. The others can tell by the games that the cluster has inherited.
+    Only the restored node has the lineage file. Other nodes can tell by the game counts that the cluster has inherited.
     """
     has_its_games = any(f"{CLIENT}.{cluster_id}" in learner.data for learner in state.learners.values())
     return has_its_games or cluster_id in read_earlier_cluster_ids(folder, state.cluster_id)
@@ -104,7 +104,7 @@ def is_restored_from_cluster(folder: NodeFolder, state: ClusterState, cluster_id
 def build_new_cluster_state(state: ClusterState, cluster_id: str, withdrawn: Collection[str] = ()) -> ClusterState:
     """Return the state without the old nodes: their jobs wait in the queue, and their games still count.
 
-    The seq leaps ahead, so that old results and launch requests are never taken for new ones.
+    The sequence number jumps ahead by SEQ_LEAP, so that old results and launch requests are never taken for new ones.
     """
     new_state = state.model_copy(update={"voters": (), "roles": {}, "admin_token": None, "answered": {}})
     for number, node in enumerate((*state.members, *state.invitations, *state.view_tokens), 1):
@@ -119,7 +119,7 @@ def build_new_cluster_state(state: ClusterState, cluster_id: str, withdrawn: Col
 
 
 def _restore_ledger(contents: BackupContents, folder: NodeFolder, now: float) -> Ledger | None:
-    """Write the new cluster's ledger, unless nothing shows that the old one has rented."""
+    """Write the new cluster's rental ledger. Return None if there is no sign that the old cluster rented machines."""
     spending = read_spending(folder)
     ledger = contents.records.ledger
     if ledger is None and not spending.total_dollars and is_ledger_complete(contents.state, None):
@@ -132,7 +132,7 @@ def _restore_ledger(contents: BackupContents, folder: NodeFolder, now: float) ->
 def _merge_node_data_counts(learner: Learner, cluster_id: str, withdrawn: Collection[str]) -> Learner:
     """Count the data of all old nodes under one name, since a new node with an old name counts from zero.
 
-    Withdrawn guests keep their names, by which reports leave their games out.
+    Withdrawn guests keep their own entries, so that reports can still leave their games out.
     """
     data = {node: count for node, count in learner.data.items() if node in withdrawn}
     data[f"{CLIENT}.{cluster_id}"] = learner.total_data_without_nodes(withdrawn)
@@ -140,13 +140,13 @@ def _merge_node_data_counts(learner: Learner, cluster_id: str, withdrawn: Collec
 
 
 def _drop_superseded_shards(files: list[DataFile]) -> list[DataFile]:
-    """Leave out the shards whose games are all in a merged one: a backup collects both."""
+    """Leave out the shards whose games are all in a merged shard. A backup can hold both, as it only adds files."""
     shards = {file.path for file in files if file.kind == "shard"}
     redundant = set[Path]()
     for shard in shards:
         named_parts = (shard.with_stem(part.stem) for part in read_manifest(shard).parts)
         if parts := shards.intersection(named_parts):
-            with suppress(ShardError):  # its parts are restored, too
+            with suppress(ShardError):  # if the check fails, both the merged shard and its parts are restored
                 redundant.update(map(shard.with_stem, find_contained_shards(shard, parts)))
     return [file for file in files if file.path not in redundant]
 

@@ -30,7 +30,8 @@ class BackupInventory(BaseModel):
     """The file inventory.json; it is separate because earlier releases refuse new keys in backup.json."""
 
     format: Literal["ringrift.backup-inventory/1"] = "ringrift.backup-inventory/1"
-    at: float  # equals that of backup.json, unless the backup was interrupted or an earlier release has written since
+    # Equals `at` in backup.json, unless the backup was interrupted or an earlier release has updated it since.
+    at: float
     state_sha256: str
     files: dict[str, str]  # the checksum of each file that was intact when it was copied, by name
     has_records: bool = False  # False before 0.5.0
@@ -64,14 +65,15 @@ class BackupVerification:
 def verify_backup(backup: Path) -> BackupVerification:
     """Check every file of a backup without changing it. Raises the same errors as `read_verified_contents`."""
     contents = read_verified_contents(backup)
-    games: dict[str, int] = {}
+    # Count by original shard, so that games in both a merged shard and its parts count once.
+    games_by_stem: dict[str, int] = {}
     for manifest in (read_manifest(file.path) for file in contents.files if file.kind == "shard"):
-        games |= {part.stem: part.games for part in manifest.parts} or {manifest.stem: manifest.counts.games}
+        games_by_stem |= {part.stem: part.games for part in manifest.parts} or {manifest.stem: manifest.counts.games}
     return BackupVerification(
         cluster_id=contents.header.cluster_id,
         at=contents.header.at,
         files=len(contents.files),
-        games=sum(games.values()),
+        games=sum(games_by_stem.values()),
         problems=tuple(contents.problems),
         has_inventory=contents.has_inventory,
     )
@@ -83,7 +85,7 @@ def read_verified_contents(backup: Path) -> BackupContents:
     if header is None:
         raise RingriftError(f"{backup} does not contain a backup: it has no {HEADER}")
 
-    # In the reverse order of writing, so that a backup that is being updated does not seem damaged.
+    # Read the files in the reverse order of writing, so that a backup that is being updated does not seem damaged.
     snapshot = read_bounded(backup / STATE, FILE_BYTES_MAX)
     problems = list[str]()
     try:
@@ -98,15 +100,16 @@ def read_verified_contents(backup: Path) -> BackupContents:
     except StorageError as error:
         raise StorageError(f"{backup / STATE}: {error}") from error
 
+    # Check each file. The inventory entries that are left over belong to missing files.
     folder = NodeFolder(_find_files_root(backup))
-    intact = list[DataFile]()
-    expected = dict(inventory.files) if inventory else {}
+    intact_files = list[DataFile]()
+    expected_checksums = dict(inventory.files) if inventory else {}
     for file in list_files(folder):
-        if damage := file.find_damage(expected.pop(file.name, "")):
+        if damage := file.find_damage(expected_checksums.pop(file.name, "")):
             problems.append(damage)
         else:
-            intact.append(file)
-    problems += [f"{folder.root / name}: missing or incomplete" for name in expected]
+            intact_files.append(file)
+    problems += [f"{folder.root / name}: missing or incomplete" for name in expected_checksums]
 
     try:
         records = _require_records(folder.root, inventory)
@@ -115,11 +118,11 @@ def read_verified_contents(backup: Path) -> BackupContents:
         records = BackupRecords(withdrawals=replicated_withdrawals(state))
         if any(withdrawal.is_withdrawn for withdrawal in records.withdrawals.values()):
             problems.append(f"{folder.fetched}: without {RECORDS}, these games cannot be told from withdrawn ones")
-            intact = [file for file in intact if file.kind != "shard"]
+            intact_files = [file for file in intact_files if file.kind != "shard"]
 
-    nets = {file.path.stem for file in intact if file.kind == "net"}
+    nets = {file.path.stem for file in intact_files if file.kind == "net"}
     problems += describe_missing(state, nets, records.ledger)
-    usable = [file for file in intact if not records.is_withdrawn(file)]
+    usable = [file for file in intact_files if not records.is_withdrawn(file)]
     return BackupContents(folder.root, header, state, usable, problems, inventory is not None, records)
 
 
@@ -140,6 +143,6 @@ def read_inventory(backup: Path) -> BackupInventory | None:
 
 
 def _find_files_root(backup: Path) -> Path:
-    """Return the folder with a backup's files. One in `previous/` shares those of the backup that contains it."""
+    """Return the folder with a backup's files. An archived state in `previous/` uses those of the main backup."""
     parent = backup.resolve().parent
     return parent.parent if parent.name == PREVIOUS and exists(parent.parent / HEADER) else backup

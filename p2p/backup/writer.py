@@ -28,6 +28,7 @@ from ringrift_core import storage
 from ringrift_core.errors import RingriftError, StorageError
 
 LOCK = "backup.lock"
+# The files are listed twice, because the node may merge shards during the backup.
 # A merged shard is written before its parts are deleted, and is never merged again. So if the first pass misses a
 # part, even without noticing, the merged shard exists before the second pass begins.
 PASSES = 2
@@ -96,16 +97,17 @@ def write_backup(
         if header is not None and header.cluster_id != state.cluster_id:
             _archive_previous_cluster(folder, state, target, header)
         elif header is not None:
-            stored = _read_stored_state(target, state.cluster_id)
-            if stored is not None and _is_newer(stored, state):
+            stored_state = _read_stored_state(target, state.cluster_id)
+            if stored_state is not None and _is_newer(stored_state, state):
                 logger.warning("keeping the state in %s, which is newer than this node's", target)
-                state = stored
-            elif stored is not None and stored.schema_version < state.schema_version:
-                # This state is the only way back to the earlier release.
-                _archive_state(target, header, f"{stored.cluster_id}-schema{stored.schema_version}")
+                state = stored_state
+            elif stored_state is not None and stored_state.schema_version < state.schema_version:
+                # Keep the old state, because a downgrade to the earlier release needs it.
+                _archive_state(target, header, f"{stored_state.cluster_id}-schema{stored_state.schema_version}")
 
         writer = _BackupWriter(folder, target)
-        update_records(folder, state, target)  # also now, so that an interrupted backup knows who made its shards
+        # Update the records before copying too, so that an interrupted backup knows who made its shards.
+        update_records(folder, state, target)
         copy_spending_if_newer(folder, NodeFolder(target))
         for sha256 in essential_nets(state):
             writer.recheck_net(sha256)
@@ -196,6 +198,7 @@ class _BackupWriter:
                     "state: try again later, or back up another node"
                 )
 
+        # Flush the copies first, so that the new state never refers to files that are not on the disk.
         for subfolder in list_backup_subfolders(self._target):
             storage.fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
@@ -284,7 +287,8 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
 
 def _archive_state(target: Path, header: BackupHeader, archive_name: str) -> None:
     archive = target / PREVIOUS / archive_name
-    if read_backup_header(archive) != header:  # else an interrupted backup archived it, and may have replaced the state
+    # Skip this if an interrupted backup has already made the archive: it may have replaced the state since.
+    if read_backup_header(archive) != header:
         storage.make_folder(archive)
         storage.remove_temporary_files(archive)
         for name in (INVENTORY, STATE, HEADER):

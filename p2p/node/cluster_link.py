@@ -35,7 +35,8 @@ from p2p.transport.tls.key_pins import KeyPin
 
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
 BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once
-CONTROL_RESET_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
+# The same pause for control calls. A leader that wakes from sleep must get a heartbeat within one lease.
+CONTROL_RESET_S = 10.0
 PROVE_S = 10.0  # a busy node gets this long to prove that it is at an address
 ADDRESSES_MAX = 4  # at most this many learned addresses are kept per node
 RNG = secrets.SystemRandom()
@@ -45,7 +46,7 @@ ClusterEngine = ConsensusEngine[ClusterState, CommandResult]
 class ClusterLink:
     """The consensus of a node and its calls to others.
 
-    They need each other: a non-voter copies the state by calls, and the state has the addresses. voter_reconciler.py
+    Each needs the other: a non-voter calls peers for the state, and the state has their addresses. voter_reconciler.py
     decides when the kind of consensus changes; the `create_` methods at the end create the new one.
     """
 
@@ -83,8 +84,8 @@ class ClusterLink:
         limiter = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_pin_by_key)
         prove = partial(is_member_at_address, proof_calls)
-        proofs = AddressVerifier(prove, self, time.monotonic, RNG, node.peers)
-        self.relays = RelayClient(caller, self.addresses_of, self, relay_tls, limiter, proofs.verify_address)
+        address_verifier = AddressVerifier(prove, self, time.monotonic, RNG, node.peers)
+        self.relays = RelayClient(caller, self.addresses_of, self, relay_tls, limiter, address_verifier.verify_address)
 
         # Control calls and file transfers have separate clients and circuit breakers.
         create_calls = partial(
@@ -93,7 +94,7 @@ class ClusterLink:
             self.addresses_of,
             tls=basics.tls,
             dialler=self.relays,
-            verify_address=proofs.verify_address,
+            verify_address=address_verifier.verify_address,
             find_pin=self.find_tls_pin,
             find_proof_failure=proof_calls.last_proof_failure,
         )
@@ -112,7 +113,7 @@ class ClusterLink:
             yield
 
     def create_gossip(self, session: int) -> GossipService:
-        """Create the gossip of this node, whose session depends on the state; calls use the addresses that it hears."""
+        """Create this node's gossip service once its session is known. Calls then also use gossiped addresses."""
         own = NodeIdentity(self._node.node_id, session)
         self._gossip = GossipService(own, self.basics.key, self.consensus, self.calls)
         return self._gossip
@@ -139,7 +140,7 @@ class ClusterLink:
     def find_tls_pin(self, node: str) -> KeyPin | None:
         """Return the key that TLS must verify in calls to a node, or None if the calls are not pinned.
 
-        Guests are pinned, and so are all nodes if this one has joined with pins.
+        Calls to guests are pinned. So are calls to all other nodes, if this node's join token included their keys.
         """
         if self.basics.tls is None or (self.basics.pins is None and not self.state.is_guest(node)):
             return None
@@ -211,8 +212,8 @@ class ClusterLink:
 
     def create_founding_voter(self, version: int, state: ClusterState) -> ClusterEngine:
         """Create the first voter of a new Raft group, which starts with the state of a single-node cluster."""
-        base = version, partial(StateMachine().dump, state)
-        return self._create_raft_consensus(state.cluster_id, (self._node.node_id,), base)
+        initial_snapshot = version, partial(StateMachine().dump, state)
+        return self._create_raft_consensus(state.cluster_id, (self._node.node_id,), initial_snapshot)
 
     def create_joining_voter(self, _version: int, state: ClusterState) -> ClusterEngine:
         """Create a Raft voter with an empty log, which the leader adds to its group."""
@@ -222,10 +223,10 @@ class ClusterLink:
         """Create a non-voter, which copies the state from the voters in `state` or nodes with learned addresses."""
         voters = () if state is None else state.voters
         contacts = (*voters, *self._learned_addresses)
-        copy = None if self.basics.is_guest else self.basics.folder.state_copy
+        copy_path = None if self.basics.is_guest else self.basics.folder.state_copy
         schema = self.basics.last_schema if state is None else state.schema_version
         return NonVoterConsensus(
-            StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy, schema_min=schema
+            StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy_path, schema_min=schema
         )
 
     def _create_raft_consensus(

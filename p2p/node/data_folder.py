@@ -1,4 +1,4 @@
-"""What a node's data folder says about it before it runs; locks the folder, and opens the state of a stopped node."""
+"""Locks a node's data folder, reads how the node last ran, and opens the state of a stopped node."""
 
 import asyncio
 import ssl
@@ -47,7 +47,7 @@ class NodeStartupContext:
 
     settings: Settings
     folder: NodeFolder
-    store: StateManager  # facts that it stores for itself
+    store: StateManager  # the node's local database
     key: NodeKey
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
     is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
@@ -89,10 +89,10 @@ async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
 
 
 async def raise_when_folder_lost(folder: NodeFolder) -> None:
-    """Raise StorageError once the folder of a running node is gone, so that no new files go to an empty one."""
+    """Wait until a running node's folder is gone, then raise StorageError, so that it does not fill a new one."""
 
     def is_gone() -> bool:
-        with suppress(OSError):  # a disk that fails is reported by those who write to it
+        with suppress(OSError):  # a failing disk is reported by the services that write to it
             return not (folder.key.exists() or folder.node_state.exists())
         return False
 

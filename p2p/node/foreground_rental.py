@@ -1,4 +1,4 @@
-"""What `ringrift-p2p rent` does beside the node that it has started: it begins the rental, reports its end, and leaves.
+"""Runs beside the node that `ringrift-p2p rent` has started: begins the rental, reports on it, and ends it.
 
     Ctrl-C, or the terminal closes    the machines hand over their games and are destroyed, then the node stops
     a further signal                  the machines are destroyed at once, without waiting for the providers' lists
@@ -30,7 +30,10 @@ DESTROY_NOW_S = 30.0  # how long the node still runs after a second signal, at m
 
 
 async def accompany_rental(node: Node, stop: ShutdownState, display: NodeDisplay, *, dollars: float | None) -> None:
-    """Apply the `dollars` of --budget, report on the rental until a stop signal, and end it if a person sent that."""
+    """Apply the `dollars` of --budget, and report on the rental until a stop signal arrives.
+
+    The rental is ended only if that signal came from the terminal.
+    """
     renting = node.renting
     if not renting.has_provider_key:
         await stop.requested.wait()
@@ -41,8 +44,8 @@ async def accompany_rental(node: Node, stop: ShutdownState, display: NodeDisplay
     await _report_until_stopped(renting, stop, display)
     if not stop.is_from_terminal:
         return
-    if (other := renting.other_renting_node) is not None:
-        display.show_message(f"{other} keeps renting; to stop that, run `ringrift-p2p rent --end-all` there")
+    if (renting_node := renting.other_renting_node) is not None:
+        display.show_message(f"{renting_node} keeps renting; to stop that, run `ringrift-p2p rent --end-all` there")
     elif renting.ledger.rentals or renting.renter is not None:
         await _end_rental(renting, node.local.settings.rental, stop, display)
 
@@ -67,8 +70,10 @@ async def _apply_budget(renting: RentalService, dollars: float, stop: ShutdownSt
     """Apply the budget as soon as the cluster accepts writes, unless another node is renting."""
     last_error = ""
     while not stop.requested.is_set():
-        if (other := renting.other_renting_node) is not None:
-            display.show_message(f"warning: --budget is not applied, because {other} is renting; run the command there")
+        if (renting_node := renting.other_renting_node) is not None:
+            display.show_message(
+                f"warning: --budget is not applied, because {renting_node} is renting; run the command there"
+            )
             return
         try:
             await renting.apply_start_budget(dollars)
@@ -118,16 +123,17 @@ async def _end_rental(
         await renting.change_ledger(close_rental)
     except RingriftError as error:
         display.show_message(f"warning: could not record the end of the rental: {error}")
-        if renting.renter is None:  # with a full disk, in contrast, machines are still destroyed
+        # A running renter destroys the machines even if the ledger cannot be written, as on a full disk.
+        if renting.renter is None:
             return
 
-    machines = len(renting.ledger.rentals)
-    if machines:
+    machine_count = len(renting.ledger.rentals)
+    if machine_count:
         display.show_message(
             f"ending the rental: the machines have up to {settings.drain_minutes:g} minutes to hand over their games; "
             "press Ctrl-C again to destroy them at once"
         )
-    limit_s = MINUTE_S * settings.drain_minutes + settings.lag_seconds + shutdown_reserve_s(settings, machines)
+    limit_s = MINUTE_S * settings.drain_minutes + settings.lag_seconds + shutdown_reserve_s(settings, machine_count)
     with suppress(TimeoutError):
         async with asyncio.timeout(limit_s):
             while renting.ledger.rentals and not stop.at_once.is_set():
@@ -141,7 +147,7 @@ async def _end_rental(
 
 
 async def _destroy_now(renting: RentalService) -> None:
-    """Destroy all machines, and wait until one listing lacks them, but not for the second one that confirms it."""
+    """Destroy all machines, and wait until the provider no longer lists them. Do not wait for a second listing."""
     with suppress(TimeoutError):
         async with asyncio.timeout(DESTROY_NOW_S):
             while any(rental.is_still_billed for rental in renting.ledger.rentals.values()):

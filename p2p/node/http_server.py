@@ -182,9 +182,9 @@ class NodeHttpServer:
     def create_auth_context(self) -> AuthDependencies:
         """Create what authenticates requests: signed calls are accepted from members whose keys are in the state."""
         local = self._local
-        cluster = self._local.state.cluster_id
+        cluster_id = self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
-        verifier = RequestVerifier(cluster, local.name, keys, since=wall_clock()) if cluster else None
+        verifier = RequestVerifier(cluster_id, local.name, keys, since=wall_clock()) if cluster_id else None
         fence = OutdatedNodeFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall_clock,
@@ -203,8 +203,8 @@ class NodeHttpServer:
             **upgrade_old_leader_errors(self.node.upgrade),
             **settings_old_leader_errors(self._facade),
         }
-        forwarded = add_leader_forwarding(handlers, self._forwarder, translations)
-        return with_local_self_pause(forwarded, self.node.lifecycle)
+        forwarding_handlers = add_leader_forwarding(handlers, self._forwarder, translations)
+        return with_local_self_pause(forwarding_handlers, self.node.lifecycle)
 
     def _user_handlers(self, auth: AuthDependencies, metrics: RequestMetrics) -> Handlers:
         node = self.node
@@ -330,8 +330,12 @@ class NodeHttpServer:
     def _secrets_to_redact(self) -> list[str]:
         """List the values that no log may show when it leaves this node."""
         environment = copy_environment()
-        variables = filter(None, (read_secret(name, environment) for name in SECRETS))
-        return [*self._access.credentials.secret_texts(), *variables, *list_secret_settings(self._local.settings)]
+        environment_secrets = filter(None, (read_secret(name, environment) for name in SECRETS))
+        return [
+            *self._access.credentials.secret_texts(),
+            *environment_secrets,
+            *list_secret_settings(self._local.settings),
+        ]
 
     def _published_hosts(self) -> tuple[str, ...]:
         member = self._local.state.members.get(self._local.name)
@@ -339,8 +343,8 @@ class NodeHttpServer:
 
     def _certificate_refusals(self) -> Iterator[Condition]:
         # Guests verify the node key instead of the certificate.
-        own_machines = sum(not member.is_guest for member in self._local.state.members.values())
-        if self._access.tls_files is not None and own_machines > 1:
+        own_node_count = sum(not member.is_guest for member in self._local.state.members.values())
+        if self._access.tls_files is not None and own_node_count > 1:
             yield from self._access.tls_files.refusal_conditions(self._local.name)
 
     def _public_url(self) -> str:

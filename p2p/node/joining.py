@@ -1,4 +1,4 @@
-"""Brings a node into its cluster. One without a log joins that of its peers, or founds a new one with them.
+"""Connects a node to its cluster. A node without a log joins its peers' cluster, or founds a new one with them.
 
     async with connect_to_cluster(basics, kind, cluster_id, join) as link: ...
     entry = await join_or_found_cluster(arrival, note)  # the cluster and its contacts are on the disk by then
@@ -58,7 +58,7 @@ ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = 
 
 @dataclass(frozen=True, slots=True)
 class JoinContext:
-    """What joining needs of a node that has no log."""
+    """What a node without a log needs in order to join a cluster."""
 
     node: NodeSettings
     access: ListenerSecurity
@@ -85,10 +85,12 @@ async def connect_to_cluster(
         while True:
             pending_join = join if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if pending_join is not None:
-                entry = await _join_and_save_membership(basics, pending_join, last_failure)
-                kind = ConsensusMode.ALONE if entry.kind is bootstrap.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
-                cluster_id = entry.cluster_id
-                contacts = entry.contacts
+                join_result = await _join_and_save_membership(basics, pending_join, last_failure)
+                kind = (
+                    ConsensusMode.ALONE if join_result.kind is bootstrap.FoundOrJoin.FOUNDER else ConsensusMode.FOLLOWER
+                )
+                cluster_id = join_result.cluster_id
+                contacts = join_result.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
                     "node.non_voter is set, but this node already votes or has no peers to join; remove the setting, "
@@ -132,10 +134,10 @@ async def _join_and_save_membership(
         member = await build_own_member_record(basics, session)
         return await asyncio.to_thread(build_join_command, settings, resources, member)
 
-    entry = await join(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not bootstrap.FoundOrJoin.FOUNDER:
-        await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
-    return entry
+    join_result = await join(settings.node, store, basics.key, record, last_failure)
+    if join_result.kind is not bootstrap.FoundOrJoin.FOUNDER:
+        await store.save_state({stored_membership.CLUSTER_ID_FACT: join_result.cluster_id, NON_VOTER_FACT: True})
+    return join_result
 
 
 async def build_own_member_record(
@@ -186,11 +188,11 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
         auth = replace(auth, no_handler_message=lambda: f"this node has not joined; it waits {service.wait_reason}")
         dependencies = ServerDependencies(handlers, access, auth, metrics)
         async with serve_on_listeners(dependencies, node, note, must_listen=arrival.must_listen):
-            entry = await service.run()
+            join_result = await service.run()
 
-    verb = "founded" if entry.kind is bootstrap.FoundOrJoin.FOUNDER else "joined"
-    note(f"{verb} the cluster {entry.cluster_id}")
-    return entry
+    verb = "founded" if join_result.kind is bootstrap.FoundOrJoin.FOUNDER else "joined"
+    note(f"{verb} the cluster {join_result.cluster_id}")
+    return join_result
 
 
 async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInput:
@@ -223,25 +225,29 @@ async def _build_join_callbacks(
         await stored_membership.save_contacts(facts, contacts, session)
 
     async def check_reachability(own_addresses: Iterable[str], responsive: Sequence[str]) -> bool:
+        """Ask peers to connect back, and store the addresses that work. Return False only if none of them works."""
         addresses = advertised.candidate_addresses(node, own_addresses)
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=addresses)
-        queried = responsive[:PEERS_QUERIED_MAX] if node.port else ()
-        reached = None
+        queried_peers = responsive[:PEERS_QUERIED_MAX] if node.port else ()
+        reached_addresses = None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
-            reached = await merge_dial_back_results(peers.request_dial_back(address, request) for address in queried)
-            if reached or not queried or advertised.configured_address(node) is not None:
+            reached_addresses = await merge_dial_back_results(
+                peers.request_dial_back(address, request) for address in queried_peers
+            )
+            if reached_addresses or not queried_peers or advertised.configured_address(node) is not None:
                 break
-        await stored_membership.save_own_addresses(facts, reached)
-        if reached == ():
+        await stored_membership.save_own_addresses(facts, reached_addresses)
+        if reached_addresses == ():
             notify(unreachable_condition(node, request.addresses).summary)
-        return reached != ()
+        return reached_addresses != ()
 
     last_session = await stored_membership.load_last_session_number(facts)
     return JoinDependencies(
         key=key,
         build_record=context.record,
-        session=max(last_session + 1, int(1000 * context.wall())),  # its record may be newer
+        # Also use the clock, because the cluster's record of this node may be newer than the stored session.
+        session=max(last_session + 1, int(1000 * context.wall())),
         save_adoption=save_adoption,
         save_admission=save_admission,
         check_reachability=check_reachability,

@@ -113,7 +113,7 @@ class MemberLifecycle:
         return MemberActionProgress(node=node, done=not waits, text=f"{node} is {pause.reason}", waits=waits)
 
     async def hand_over_on_preemption(self, at_once: asyncio.Event) -> None:
-        """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
+        """Move this node's work and files to other nodes before the machine is reclaimed. Stop if `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
         self._local.machine.pause.mark_preempted()
         self._on_pause_changed()
@@ -127,6 +127,7 @@ class MemberLifecycle:
         await self._wait_until_idle()
         peers = self._exchange.live_peers()
         jobs = self._local.state.jobs.active.values()
+        # Nodes that are running selfplay come first as recipients of the unfinished games.
         selfplay_peers = [job.node for job in jobs if job.kind == "selfplay" and job.node in peers]
         recipients = list(dict.fromkeys((*selfplay_peers, *sorted(peers))))
         await self._exchange.unfinished.send_to_peers(recipients)
@@ -180,7 +181,8 @@ class MemberLifecycle:
             await self._remove_silent_members(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
-                former_addresses.clear()  # a clone that has started together with this node would respond there by now
+                # A clone that started together with this node would have responded at these addresses by now.
+                former_addresses.clear()
                 await self._save_addresses_and_silences(silence.silent_s)
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)

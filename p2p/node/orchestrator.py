@@ -106,8 +106,8 @@ async def run_node_without_http(
     """
     try:
         async with (
-            open_data_folder(settings, duty, tls) as (basics, kind, cluster_id),
-            connect_to_cluster(basics, kind, cluster_id, arrive) as link,
+            open_data_folder(settings, duty, tls) as (basics, consensus_mode, cluster_id),
+            connect_to_cluster(basics, consensus_mode, cluster_id, arrive) as link,
             run_node_components(link, duty, paths) as node,
         ):
             yield node
@@ -128,8 +128,8 @@ async def open_data_folder(
     async with data_folder.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         facts = await state_manager.load_state()
         require_not_removed(facts, folder.root)
-        kind = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, facts)
-        if kind is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
+        consensus_mode = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, facts)
+        if consensus_mode is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
             raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
 
         settings = data_folder.apply_stored_node_id(settings, facts.get(NAME_FACT))
@@ -149,14 +149,14 @@ async def open_data_folder(
             pins=pins,
             last_schema=stored_schema if isinstance(stored_schema, int) else 1,
         )
-        yield basics, kind, str(facts.get(stored_membership.CLUSTER_ID_FACT) or "")
+        yield basics, consensus_mode, str(facts.get(stored_membership.CLUSTER_ID_FACT) or "")
 
 
 @asynccontextmanager
 async def run_node_components(
     link: ClusterLink, duty: frozenset[str], paths: PathMtuMonitor | None
 ) -> AsyncIterator["Node"]:
-    """Run the parts of a node above its link until the block ends; a cluster of one gets its id first."""
+    """Build and run a node on top of its ClusterLink until the block ends. A single-node cluster gets its id first."""
     if paths is not None:
         paths.attach_cluster(link)
     basics = link.basics
@@ -168,27 +168,27 @@ async def run_node_components(
     state = consensus.state
     clock = SteadyClock(at_least=state.now)
     session = next_session(state.members, name, clock())
-    own = await build_own_member_record(basics, session, is_known_guest=state.is_known_guest(name))
+    own_record = await build_own_member_record(basics, session, is_known_guest=state.is_known_guest(name))
     link.journal.begin(state.seq)
-    live = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
+    live_settings = LiveSettings(settings, consensus, prefer_local=duty != EVERYTHING)
 
     async with (
-        EventRouter(name, str(own.session), clock, link.journal, trace=settings.monitoring.debug) as router,
+        EventRouter(name, str(own_record.session), clock, link.journal, trace=settings.monitoring.debug) as router,
         LocalLauncher(
             folder.jobs,
             folder.job_logs,
             WatchdogAndLogSettings(stop_s=settings.jobs.stop_seconds),
             command=job_command(settings),
-            get_hang_s=lambda: live.for_own_jobs.jobs.hang_seconds,
+            get_hang_s=lambda: live_settings.for_own_jobs.jobs.hang_seconds,
         ) as launcher,
     ):
         if isinstance(consensus.engine, LocalConsensus):
-            founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
+            founder = Proposer(consensus, f"{name}/{own_record.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
             schema = settings.node.initial_schema or SCHEMA_NEWEST
             await stored_membership.load_or_create_cluster_id(consensus, basics.store, founder, folder, new_id, schema)
         await basics.store.save_state({NAME_FACT: name})
-        node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
+        node = Node(link, live_settings, NodeSession(own_record, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
         async with node.pipeline:
             yield node
@@ -232,15 +232,15 @@ class Node:
 
         # members: how they join, where they are reached, how they pause and leave
         self.admission = JoinAdmission(local, self.voters, wall_clock, time.monotonic)
-        save = partial(stored_membership.add_own_addresses, basics.store)
-        self.addresses = OwnAddressMonitor(settings.node, basics.key.text, calls, local, save, link.relays)
+        save_addresses = partial(stored_membership.add_own_addresses, basics.store)
+        self.addresses = OwnAddressMonitor(settings.node, basics.key.text, calls, local, save_addresses, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = SchemaUpgrade(local, calls)
         self._peers = exclude_own_addresses(settings.node.peers, own_address_aliases(settings.node))
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
-        # voters: who votes, how they are, and whether the state here is theirs
+        # voters: who votes, whether they are healthy, and whether this node's state matches theirs
         demotion = DemotionDetector(name, calls, self.voters, link.learn_addresses, time.monotonic)
         self._reconciler = VoterReconciler(local, link, demotion)
         self._voter_health = VoterHealthMonitor(local, calls, consensus, self._heartbeat)
@@ -253,13 +253,13 @@ class Node:
         self._settings_conflicts = SettingsConflictMonitor(local, self.settings_sync, link.file_calls, time.monotonic)
 
         # rented machines and backups
-        keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
-        self.renting = RentalService(local, self.member_admin, keys, calls, exchange.withdrawn)
+        provider_keys = read_api_keys(copy_environment()) if duty == EVERYTHING else {}
+        self.renting = RentalService(local, self.member_admin, provider_keys, calls, exchange.withdrawn)
         self._backups = _build_backups(local, settings, run.clock)
         self._register_listeners()
 
     def _register_listeners(self) -> None:
-        """Connect what must not wait for the next pass of a service."""
+        """Register the condition sources, and the callbacks through which parts react without waiting for a poll."""
         link = self.link
         consensus = link.consensus
         local = self.local
@@ -327,7 +327,7 @@ class Node:
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
     async def _save_contacts_loop(self, beat: Beat) -> None:
-        """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
+        """Save the state schema and the contacts for the next start: the voters, or the leader if there are none."""
 
         async def save() -> None:
             contacts = tuple(

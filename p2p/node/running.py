@@ -58,7 +58,7 @@ class NodeRunOptions:
     """When the node stops automatically (None: never), and whether it needs its port."""
 
     minutes: float | None = None
-    champions: int | None = None  # stop when every configuration has had so many
+    champions: int | None = None  # stop when every configuration has had this many champions
     must_listen: bool = False  # True: a port that is taken is an error, and port 0 picks a free one
     # Runs beside the node, which stops when it returns. It must return after a stop signal, but may finish work first.
     companion: Callable[[Node, ShutdownState, NodeDisplay], Coroutine[None, None, None]] | None = None
@@ -205,7 +205,7 @@ async def _wait_for_stop(server: NodeHttpServer, limits: NodeRunOptions, stop: S
 
 
 async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champions: int) -> None:
-    """Wait for the champions, and then for those of their ratings that can be expected."""
+    """Wait until the goal of champions is reached, and then for their ratings unless something blocks those."""
     await _wait_for_champion_goal(node, champions)
     await board.refresh()
     wait = RatingWait(board.status)
@@ -216,7 +216,7 @@ async def _wait_for_rated_champions(node: LocalNode, board: StatusCache, champio
 
 
 async def _wait_for_champion_goal(node: LocalNode, champions: int) -> None:
-    """Wait until every configuration has had so many champions and the last ones are installed here."""
+    """Wait until every configuration has had this many champions, and the latest ones are installed here."""
     consensus = node.consensus
     while not all(count_promotions(consensus.state.learner(game)) >= champions for game in _champion_goal_games(node)):
         await consensus.changed(consensus.version, CHANGE_S)

@@ -1,8 +1,8 @@
 """SettingsConflictMonitor: names local settings that differ from those in force, for `/advice` and the doctor.
 
 Each node reports its own, and the leader those of all trusted members. Local settings change only at a restart, so the
-leader fetches them once per session. Before finalization the leader's settings are in force; then a voter's defaults
-count too, because they would take effect after an election.
+leader fetches them once per session. Until an upgrade is finalized, the leader's settings are in force. During that
+time a voter's defaults are compared too, because they would take effect after an election.
 """
 
 import asyncio
@@ -84,7 +84,7 @@ class SettingsConflictMonitor:
         local = self._local
         state = self._local.state
         now = self._monotonic()
-        is_seeded = state.settings is not None
+        is_seeded = state.settings is not None  # whether the replicated state holds the cluster's settings yet
 
         keys = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
         self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in keys}
@@ -95,14 +95,18 @@ class SettingsConflictMonitor:
         )
         await asyncio.gather(*requests)
 
-        others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
-        conditions = tuple(self._find_conflicts(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
+        peer_values = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
+        conditions = tuple(self._find_conflicts(peer_values, is_seeded=is_seeded))[:CONDITIONS_MAX]
         for condition in conditions:
             if condition not in local.status.settings_conflicts:
                 logger.warning("%s", condition.summary)
         local.status.settings_conflicts = conditions
 
     def _nodes_to_fetch(self) -> list[str]:
+        """Choose whose settings to fetch.
+
+        The leader fetches those of all other own nodes. They fetch the leader's until the state holds settings.
+        """
         local = self._local
         state = self._local.state
         if local.is_leader:

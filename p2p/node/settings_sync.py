@@ -43,7 +43,7 @@ logger = logging.getLogger(__name__)
 
 
 class PendingSettingsChange(StateRecord):
-    """Explicit values that take effect if this node writes the revision."""
+    """Explicit values that count as applied if this node turns out to have written `revision`."""
 
     revision: Count
     values: SettingValues
@@ -80,7 +80,7 @@ class SettingsSync:
         self.explicit = explicit
         self.ignored: Values | None = None  # explicit values that did not take effect; None: not decided yet
         self._omitted: Values = {}  # values of earlier starts that this one does not mention
-        self._is_recorded = False  # whether this start is in the file
+        self._is_recorded = False  # whether this start has been recorded in started-settings.json
         self._problem = ""  # why the latest attempt failed; it is retried
         self._rejection = ""  # why the changes of this start were dropped
         self._lock = asyncio.Lock()
@@ -174,6 +174,7 @@ class SettingsSync:
             self._wake.set()
 
     def _is_push_due(self) -> bool:
+        """Whether this start's settings still have to be handled, and the state is recent enough for that."""
         local = self._local
         state = self._local.state
         member = state.members.get(local.name)
@@ -189,21 +190,21 @@ class SettingsSync:
         path = self._local.folder.started_settings
         try:
             stored = await asyncio.to_thread(load_last_start_settings, path)
-            previous = self._previous_values(stored)
+            previous_values = self._previous_values(stored)
         except StorageError as error:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
             self._rejection = str(error)
             stored = None
-            previous = self.explicit
+            previous_values = self.explicit
 
-        # Omitted values stay on record, so that returning to the usual command is not taken for an edit.
-        self._omitted = {key: value for key, value in previous.items() if key not in self.explicit}
-        this_start = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous, **self.explicit})
+        # Keep omitted values in the record, so that passing them again at a later start does not count as a change.
+        self._omitted = {key: value for key, value in previous_values.items() if key not in self.explicit}
+        this_start = LastStartSettings(cluster_id=local.state.cluster_id, values={**previous_values, **self.explicit})
 
         # Store the revision before proposing it, so that the history shows after a crash whether it was written.
-        if (command := self._build_change_command(previous)) is not None:
+        if (command := self._build_change_command(previous_values)) is not None:
             pending = PendingSettingsChange(revision=command.expected + 1, values=this_start.values)
-            stored = this_start.model_copy(update={"values": dict(previous), "pending": pending})
+            stored = this_start.model_copy(update={"values": dict(previous_values), "pending": pending})
             await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
             result = await local.proposer("SETTINGS_SYNC").propose_once(command)
             if not result.accepted:

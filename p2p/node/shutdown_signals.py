@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Protocol
 
-# Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
-# Without an entry it is SIGTERM, if anything.
-# Slurm sends it to jobs that were submitted with --signal=B:USR1@60, or run by srun.
+# The signal by which a provider announces that it is reclaiming the machine, keyed by an environment variable that
+# identifies the provider. Providers without an entry send SIGTERM, or nothing.
+# Slurm sends SIGUSR1 to jobs that were submitted with --signal=B:USR1@60, or run by srun.
 PREEMPTION_SIGNALS = {"SLURM_JOB_ID": signal.SIGUSR1}
 TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 
@@ -108,7 +108,7 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
         loop.call_later(TERMINAL_CLOSE_S, check_terminal)
 
     loop.add_signal_handler(signal.SIGHUP, on_signal)
-    # Under `guard` or `up`, this process has inherited the signal as blocked.
+    # If the command `guard` or `up` started this process, it has inherited SIGHUP as blocked.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
     try:
         with _mask_signals_for_children([signal.SIGHUP]):
@@ -122,7 +122,8 @@ def handle_sighup(reload: Callable[[], None], hang_up: Callable[[], None]) -> It
 def _mask_signals_for_children(numbers: Sequence[signal.Signals]) -> Iterator[None]:
     """Block signals in this thread, and so in the threads and processes that it starts; another thread receives them.
 
-    Under srun a notice goes to all processes of a node, and would kill its jobs before they have saved their work.
+    Under srun, all processes of a node get the preemption signal, which would kill its jobs before they have saved
+    their work.
     """
     ended = threading.Event()
     if numbers:

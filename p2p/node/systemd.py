@@ -3,7 +3,7 @@
     async with report_to_systemd(copy_environment(), display) as display: ...
 
 The node is ready as soon as it runs, because it may wait for its cluster for hours. A node whose event loop is stalled
-reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the first sentence of the dashboard.
+reports nothing, so `WatchdogSec=` restarts it. `systemctl status` shows the dashboard's headline.
 """
 
 import asyncio
@@ -27,8 +27,8 @@ class SystemdNotifier:
     def __init__(self, path: str, watchdog_us: str) -> None:
         self._address = f"\0{path[1:]}" if path.startswith("@") else path
         # Ping three times within the watchdog's timeout, which is given in microseconds.
-        wanted_s = int(watchdog_us) / 3e6 if watchdog_us.isdecimal() else 0.0
-        self.interval_s = min(ALIVE_S, wanted_s) if wanted_s else ALIVE_S
+        ping_interval_s = int(watchdog_us) / 3e6 if watchdog_us.isdecimal() else 0.0
+        self.interval_s = min(ALIVE_S, ping_interval_s) if ping_interval_s else ALIVE_S
 
     def notify(self, *lines: str) -> None:
         """Send lines such as READY=1. A report that cannot be sent at once is dropped."""
@@ -60,7 +60,7 @@ class SystemdDisplay:
         self._display.show_outcome(outcome)
 
     def show_status(self, status: NodeStatus) -> None:
-        """Pass on a status, and report its first sentence."""
+        """Pass on a status, and report its headline to systemd."""
         self._systemd.set_status(build_advice(status).headline.text)
         self._display.show_status(status)
 

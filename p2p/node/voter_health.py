@@ -24,8 +24,9 @@ from p2p.transport.client.signed_calls import CallError
 
 SILENCE_S = 20.0  # a heartbeat is missed only after this long, however short the lease: a node may be busy
 CLOCK = "clock_off"  # the error code of a call that was refused because the clocks differ
-POLLS_PER_TURN = 3  # one of this many polls also includes a voter that seems healthy
-FAR_S = 1e9  # the offset assumed for all voters that refuse calls with CLOCK, as if their clocks agreed
+POLLS_PER_TURN = 3  # once in this many polls, a voter that seems healthy is polled too
+# The clock offset assumed for voters that refuse calls with CLOCK. All get the same, so they count as agreeing.
+FAR_S = 1e9
 SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
 
@@ -49,7 +50,7 @@ class VoterHealthMonitor:
         self._published: Set[str] = set()
         self._monotonic = monotonic
         self._leads_since: float | None = None
-        self._is_outvoted = False  # most nodes have another time than this leader
+        self._is_outvoted = False  # whether most nodes agree on a time that differs from this leader's
         self._polls = 0
 
     def update_leader_eligibility(self) -> None:
@@ -64,10 +65,10 @@ class VoterHealthMonitor:
             self._membership.problems = {}
             self._is_outvoted = False
 
-        outdated = self._recently_resynced_nodes()
-        for node in outdated.keys() - self._published:
-            self._local.events.publish_state_replaced(node, outdated[node])
-        self._published = outdated.keys()
+        resync_reasons = self._recently_resynced_nodes()
+        for node in resync_reasons.keys() - self._published:
+            self._local.events.publish_state_replaced(node, resync_reasons[node])
+        self._published = resync_reasons.keys()
 
         if not isinstance(engine, RaftConsensus):
             return
@@ -93,7 +94,7 @@ class VoterHealthMonitor:
     def _clock_offsets_s(self) -> dict[str, float]:
         """Return by how many seconds the clocks of other nodes are ahead of this leader's.
 
-        The first heartbeats to a new leader still compare with the clock of the previous one.
+        The first heartbeats after an election are ignored, because their offsets refer to the previous leader.
         """
         interval_s = self._local.settings.jobs.lease_seconds / BEATS_PER_LEASE
         since = math.inf if self._leads_since is None else self._leads_since + interval_s
@@ -106,13 +107,13 @@ class VoterHealthMonitor:
         if self._local.is_leader:
             self._membership.problems = await self._find_voter_problems()
         else:
-            own = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
-            problems = own if problem else self._recently_resynced_nodes()
+            own_problem = {self._node: f"its heartbeats are not reaching the leader: {problem}"}
+            problems = own_problem if problem else self._recently_resynced_nodes()
             self._membership.problems = {node: text for node, text in problems.items() if node == self._node}
 
     @property
     def health_conditions(self) -> Iterator[Condition]:
-        """Whether this node's state has recently diverged from its leader's."""
+        """The conditions that report a recent divergence of this node's state from its leader's."""
         engine = self._consensus.engine
         if isinstance(engine, RaftConsensus | NonVoterConsensus):
             yield from engine.outdated.conditions(self._node)
@@ -128,7 +129,7 @@ class VoterHealthMonitor:
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
         responses = await fetch_voter_reports(self._calls, self._choose_voters_to_poll(voters, connected))
-        # The fault may be this node's, so poll all other voters too.
+        # If a voter has a problem, the fault may really be this node's, so poll all other voters too.
         if any(isinstance(response, CallError) or response.trouble for response in responses.values()):
             responses |= await fetch_voter_reports(self._calls, [voter for voter in voters if voter not in responses])
 

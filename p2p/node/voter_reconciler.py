@@ -1,6 +1,6 @@
 """Makes a node a voter or a non-voter, as the replicated state demands; on the leader also adjusts the Raft group.
 
-The state lists who should vote. Each poll compares that list with what runs and changes one thing. A single-node
+The state lists who should vote. Each poll compares that list with the Raft group and makes one change. A single-node
 cluster founds a Raft group from its state; any other new voter starts with an empty log and is added by the leader; a
 node that should no longer vote becomes a non-voter.
 """
@@ -44,7 +44,7 @@ class VoterReconciler:
         self._last_problem = ""
 
     async def reconcile(self) -> None:
-        """Compare the voters in the state with what runs, and change one thing at most."""
+        """Compare the voters in the state with the running consensus, and make at most one change."""
         state = self._consensus.state
         engine = self._consensus.engine
         should_vote = self._node in state.voters
@@ -56,7 +56,8 @@ class VoterReconciler:
                 await self._become_non_voter()
             elif self._local.is_leader:
                 await self._change_raft_membership(engine, state)
-        elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
+        elif state.voters and isinstance(engine, LocalConsensus):
+            # A single node founds the group even if it is not among the voters.
             await self._bootstrap_raft_group()
         elif should_vote:
             await self._join_raft_group()
@@ -93,12 +94,15 @@ class VoterReconciler:
                 logger.info("voters: adding %s", node)
             for node in current_voters - next_voters:
                 await self._remove_voter(engine, node)
-            better = self._local.status.better_leader
-            if next_voters == current_voters and better in connected & current_voters:
-                await engine.transfer_leadership(better)
-                logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
+            better_leader = self._local.status.better_leader
+            if next_voters == current_voters and better_leader in connected & current_voters:
+                await engine.transfer_leadership(better_leader)
+                logger.info(
+                    "voters: transferring leadership to %s, because this node is a spot instance", better_leader
+                )
             self._last_problem = ""
-        except (RulesError, StorageError) as error:  # one change at a time, none before a new leader's first entry
+        except (RulesError, StorageError) as error:
+            # Raft refuses a change while another is pending, or before a new leader's first entry.
             if str(error) != self._last_problem:
                 logger.info("voters: %s; retrying", error)
             self._last_problem = str(error)
@@ -160,7 +164,10 @@ def delete_raft_log(folder: NodeFolder) -> None:
 
 
 def delete_single_node_log(folder: NodeFolder) -> None:
-    """Delete the log of a single-node cluster, newest files first: what an interruption leaves never looks complete."""
+    """Delete the log of a single-node cluster.
+
+    The newest files go first, so that a partly deleted log never looks complete.
+    """
     if not folder.log.exists():
         return
     for path in sorted((path for path in folder.log.iterdir() if path.is_file()), reverse=True):

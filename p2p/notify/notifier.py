@@ -67,7 +67,7 @@ class _ReceiverState:
     webhook: Webhook
     log: NotificationLog = field(default_factory=dict)
     not_before: float = 0.0  # the earliest time of the next attempt, by the event loop's clock
-    has_waited: bool = False
+    has_waited: bool = False  # whether the due messages have already been held back for GROUP_WAIT_S
     failures: int = 0
     error: str = ""
     undelivered: Notification | None = None  # the first message that failed since the last success
@@ -167,8 +167,11 @@ class Notifier:
 
     def _due_notifications(self, receiver: _ReceiverState) -> list[Notification]:
         def delay_s(condition: Condition) -> float | None:
-            is_own = condition.type is ConditionType.NOTIFICATION_FAILING and condition.subject == receiver.webhook.name
-            return None if is_own else self._sender.notify_after_s(condition)
+            # A receiver is not notified that deliveries to itself are failing.
+            is_own_failure = (
+                condition.type is ConditionType.NOTIFICATION_FAILING and condition.subject == receiver.webhook.name
+            )
+            return None if is_own_failure else self._sender.notify_after_s(condition)
 
         log = receiver.log
         due = [

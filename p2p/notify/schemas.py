@@ -23,7 +23,7 @@ class SentNotificationLogs(StateRecord):
 class WebhookDeliveryResult(StateRecord):
     """The result of posting to one URL."""
 
-    receiver: Line  # the setting that holds the URL, which is a secret
+    receiver: Line  # the name of the setting that holds the URL; the URL itself is a secret
     delivered: bool
     detail: Line
 

@@ -51,12 +51,15 @@ class CallerTokens:
     """The names of callers by their tokens. Only digests are kept and compared."""
 
     def __init__(self, path: Path) -> None:
-        """Read a file with a name and a token on each line; ConfigError names the wrong line, but never a token."""
+        """Read a file with a name and a token on each line.
+
+        Raise ConfigError if it is invalid. The message gives the line number, but never a token.
+        """
         try:
             text = decode_text(read_private_file(path, FILE_BYTES_MAX), str(path))
         except (StorageError, ValueError) as error:
             raise ConfigError(f"--tokens: {error}") from error
-        if not text.strip():  # as while it is being rewritten
+        if not text.strip():  # the file may be in the middle of being rewritten
             raise ConfigError(f"{path} is empty; add a line with a name and a token, or a # comment to admit nobody")
 
         self._names: dict[bytes, str] = {}
@@ -76,7 +79,7 @@ class CallerTokens:
                 raise ConfigError(f"{path}:{number}: another caller has the same token; give each caller its own")
 
     def find_caller(self, token: str) -> str | None:
-        """The caller that a token belongs to; None for an unknown token."""
+        """Return the name of the caller that has a token, or None for an unknown token."""
         return self._names.get(_hash_token(token))
 
 
@@ -92,7 +95,7 @@ class CallerRateLimiter:
 
     @contextmanager
     def admit_request(self, caller: str, now: float) -> Iterator[None]:
-        """Count a request as open during the block; RequestError with status 429 if the caller is over a limit."""
+        """Count a request as open during the block. Raise RequestError (429) if the caller is over a limit."""
         if self._open[caller] >= self._open_max:
             raise _rate_limit_error(
                 f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
@@ -122,7 +125,7 @@ class ServeRequestGuard:
     def __init__(
         self, routes: Sequence[Route], web_game_paths: Collection[str], options: ServeOptions, metrics: ServeMetrics
     ) -> None:
-        """The handlers of `web_game_paths` read their own bodies."""
+        """Guard the `routes` and the `web_game_paths`. The handlers of the latter read their own bodies."""
         self._routes = {route.pattern: route for route in routes}
         self._web_game_paths = web_game_paths
         self._paths = (*self._routes, *web_game_paths)
@@ -148,7 +151,7 @@ class ServeRequestGuard:
 
         route = request.path if request.path in self._paths else "other"
         if route in self._web_game_paths and response.status >= 400 and response.status != CLIENT_GONE:
-            # The game hides failures behind random moves, so its operator may notice them only here.
+            # The web game plays a random move when a request fails, so this log may be the only sign of the failure.
             refusal = Refusal(CODES.get(response.status, response.reason), response.status, response.reason)
             self._refusals.record(refusal, request.method, route, request.remote or "")
         self._metrics.record_request(route, response.status, request.get(CALLER, ""), time.monotonic() - started)

@@ -66,7 +66,7 @@ class ChampionCache:
         return {game: champion.file.sha256 for game, champion in self._champions.items()}
 
     def get_champion_info(self, game: str) -> ServedPlayer | None:
-        """The champion of a game; None if it has none."""
+        """Return a game's champion with its latest rating, or None if the game has no champion."""
         champion = self._champions.get(game)
         if champion is None:
             return None
@@ -74,7 +74,7 @@ class ChampionCache:
         return champion.player if rating is None else champion.player.model_copy(update=dict(rating))
 
     async def get_loaded_champion(self, game: str) -> LoadedChampion | None:
-        """The champion of a game together with its checkpoint; None if it has none."""
+        """Return a game's champion together with its checkpoint, or None if the game has no champion."""
         player = self.get_champion_info(game)
         return None if player is None else LoadedChampion(player, self._champions[game].file)
 
@@ -90,12 +90,12 @@ class ChampionCache:
             )
 
     def strength_conditions(self) -> Iterator[Condition]:
-        """Champions that are weaker than the bundled net, or have not been measured against it."""
+        """Yield a condition for each champion that is weaker than the bundled net, or not measured against it."""
         for game, sha256 in self.digests.items():
             yield from champion_strength_conditions(game, self.ratings.get(sha256, PlayerRating()))
 
     def add_ratings(self, ratings: Mapping[str, PlayerRating]) -> None:
-        """Record ratings by digest. A source that lags behind does not erase a measurement."""
+        """Record ratings by digest. A rating without a result against the bundled net never replaces one with it."""
         merged = dict(self.ratings)
         for sha256, rating in ratings.items():
             previous = merged.get(sha256)
@@ -108,7 +108,10 @@ class ChampionCache:
         self.ratings = {sha256: self.ratings[sha256] for sha256 in self.digests.values() if sha256 in self.ratings}
 
     async def activate_champion(self, file: ChampionCheckpoint) -> None:
-        """Make a net champion; RequestError if it is unusable, BusyError or StorageError if no worker responds."""
+        """Load a net on a worker, and make it the champion of its game.
+
+        Raise RequestError if the net is unusable, and BusyError or StorageError if no worker responds.
+        """
         player = ServedPlayer.model_validate_json(unwrap_worker_response(await self._workers.load_champion(file)))
         self._champions[file.game] = LoadedChampion(player, file)
         self._errors.pop(file.game, None)
@@ -142,7 +145,8 @@ class ChampionCache:
         """Write the copies that are outdated or missing. A failure becomes a condition."""
         if not self._champions or time.monotonic() < self._save_after:
             return
-        files = {self.path / RATINGS_FILE: encode_ratings(self.ratings)}  # before the nets, in case of a crash
+        # The ratings are written first, so that a crash cannot leave a new net without its rating.
+        files = {self.path / RATINGS_FILE: encode_ratings(self.ratings)}
         if self.cluster_id is not None:
             files[self._origin_path] = CachedClusterId(cluster_id=self.cluster_id).model_dump_json().encode()
         files |= {self._cached_net_path(game): champion.file.content for game, champion in self._champions.items()}
@@ -168,6 +172,6 @@ class ChampionCache:
 
 
 def read_champion_file(game: str, path: Path) -> ChampionCheckpoint:
-    """Read the file of a net without parsing it; StorageError if it is unreadable or too large."""
+    """Read the file of a net without parsing it. Raise StorageError if it is unreadable or too large."""
     content = read_bounded(path, SIZE_MAX)
     return ChampionCheckpoint(game, hashlib.sha256(content).hexdigest(), content)

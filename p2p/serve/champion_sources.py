@@ -69,24 +69,24 @@ class ChampionUpstream(Protocol):
     name: str
 
     async def list_champions(self) -> ChampionListing:
-        """The current champions."""
+        """List the current champions."""
 
     async def fetch(self, game: str, sha256: str) -> ChampionCheckpoint:
-        """The file of a listed champion."""
+        """Fetch the file of a listed champion."""
 
 
 class NodeChampionSource:
     """Fetches champions from a node over HTTP."""
 
     def __init__(self, url: URL, credentials: Credentials | None, trust: ssl.SSLContext | None = None) -> None:
-        """`trust` verifies the node if its URL is https; None: the system's CAs do."""
+        """Follow the node at `url`. For https, `trust` verifies the node; without it, the system's CAs are used."""
         self.name = str(url)
         self._url = url
         self._credentials = credentials or Credentials()
         self._tls = (trust or create_client_context()) if url.scheme == "https" else None
 
     async def list_champions(self) -> ChampionListing:
-        """The champions in the node's state."""
+        """Request the node's current champions, and check that it plays by the same rules."""
         try:
             content = await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
             # later releases may add fields
@@ -149,7 +149,7 @@ class FolderChampionSource:
         self._ratings_error = ""  # the latest, so that it is logged once
 
     async def list_champions(self) -> ChampionListing:
-        """The files in the folder; only those that have changed are read."""
+        """List the champions in the folder. Only the files that have changed are read."""
         try:
             return await asyncio.to_thread(self._scan)
         except OSError as error:
@@ -171,13 +171,14 @@ class FolderChampionSource:
         self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
         digests = {game: file.sha256 for game, file in self._files.items()}
 
-        settings_path = self._folder.started_settings  # a server may have access to the nets alone
+        # This file is optional, because the server may be allowed to read only the nets.
+        settings_path = self._folder.started_settings
         last_start = load_last_start_settings(settings_path) if os.access(settings_path, os.R_OK) else None
         cluster_id = None if last_start is None else last_start.cluster_id
         return ChampionListing(cluster_id, digests, self._read_ratings())
 
     def _read_ratings(self) -> dict[str, PlayerRating]:
-        """The ratings beside the nets; an unusable file must not hold up new champions."""
+        """Read the ratings files beside the nets. An unusable one is only logged, so that new champions still load."""
         ratings: dict[str, PlayerRating] = {}
         problem = ""
         for folder in sorted({file.path.parent for file in self._files.values()}):
@@ -191,8 +192,12 @@ class FolderChampionSource:
         return ratings
 
     def _find_champion_file(self, key: ConfigKey) -> Path | None:
-        plain = ModelFiles(self._folder.root).canonical_path(key)
-        paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical_path(key))
+        top_level_path = ModelFiles(self._folder.root).canonical_path(key)
+        paths = (
+            top_level_path,
+            top_level_path.with_suffix(".safetensors"),
+            ModelFiles(self._folder.models).canonical_path(key),
+        )
         return next((path for path in paths if path.exists()), None)
 
     def _hash_if_changed(self, game: str, path: Path) -> _HashedFile:

@@ -51,13 +51,15 @@ class ChampionUpdater:
                 failures += [(source.name, error) for error in errors]
             else:
                 failures = []  # one working source is enough
+            # Stop if the source worked, or if only loading failed, which another source cannot fix.
             if all(isinstance(error, ChampionLoadError) for error in errors):
                 break
             self._sources.append(self._sources.pop(0))
 
         problem = ""
         if failures:
-            failures.sort(key=lambda failure: not failure[1].remedy)  # a specific cause before a node that is down
+            # Put errors with their own remedy first: they say more than a node that is merely down.
+            failures.sort(key=lambda failure: not failure[1].remedy)
             cause = "; ".join(f"{name}: {error}" for name, error in failures)
             remedy = failures[0][1].remedy
             self._duty.record_failure(cause, remedy)
@@ -93,8 +95,9 @@ class ChampionUpdater:
         previous_ratings = champions.ratings
         champions.add_ratings(listing.ratings)  # first, so that no request finds a weak champion without its rating
         for game, sha256 in listing.digests.items():
-            current = champions.digests.get(game)
-            if current is None or (current != sha256 and not listing.is_stale):
+            current_sha256 = champions.digests.get(game)
+            # A stale source may supply a missing champion, but never replaces one.
+            if current_sha256 is None or (current_sha256 != sha256 and not listing.is_stale):
                 try:
                     await self._replace_champion(source, game, sha256)
                 except ChampionUpdateError as error:
@@ -105,11 +108,16 @@ class ChampionUpdater:
         return errors
 
     def _require_same_cluster(self, listing: ChampionListing) -> None:
-        ours = self._champions.cluster_id
-        theirs = listing.cluster_id
-        if ours and theirs and ours != theirs and not self._champions.digests.items() <= listing.digests.items():
+        our_id = self._champions.cluster_id
+        their_id = listing.cluster_id
+        if (
+            our_id
+            and their_id
+            and our_id != their_id
+            and not self._champions.digests.items() <= listing.digests.items()
+        ):
             raise ChampionUpdateError(
-                f"it now belongs to another cluster ({theirs!a}, not {ours!a}) that lacks this server's champions",
+                f"it now belongs to another cluster ({their_id!a}, not {our_id!a}) that lacks this server's champions",
                 f"Restore the cluster from its backup. To follow the new cluster instead, {self._how_to_reset_cache}",
             )
 
@@ -118,6 +126,7 @@ class ChampionUpdater:
         return f"delete {self._champions.path} and restart the server."
 
     async def _replace_champion(self, source: ChampionUpstream, game: str, sha256: str) -> None:
+        """Fetch and activate a champion. A net that a worker has refused is not fetched again for RETRY_S."""
         refused_sha256, retry_at, cause = self._refused.get(game, (None, 0.0, ""))
         if refused_sha256 != sha256 or time.monotonic() >= retry_at:
             file = await source.fetch(game, sha256)
@@ -130,7 +139,7 @@ class ChampionUpdater:
                 cause = str(error)
                 self._refused[game] = file.sha256, time.monotonic() + RETRY_S, cause
             else:
-                if not self.problem:  # one game's new champions must not hide that another is stale
+                if not self.problem:  # progress in one game must not hide that another game's champion is out of date
                     self._duty.record_progress()
                 await self._champions.save()
                 return

@@ -25,19 +25,20 @@ class ServeCredentials:
         self.reloader = SecretReloader()
         self.credentials = Credentials()  # for the followed cluster
         uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.node_urls)
-        files = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
-        self._files = files
-        self.tls = files.server if files and options.tls else None
-        self.trust = files.client if files else None
-        path = options.cluster_token_file
+        tls_contexts = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
+        self._files = tls_contexts
+        self.tls = tls_contexts.server if tls_contexts and options.tls else None
+        self.trust = tls_contexts.client if tls_contexts else None
+
+        token_path = options.cluster_token_file
 
         def load() -> None:
-            tokens = load_cluster_tokens("--cluster-token-file", path, environment)
-            conflicts = find_token_conflicts({CLUSTER_VARIABLE: path}, environment)
+            tokens = load_cluster_tokens("--cluster-token-file", token_path, environment)
+            conflicts = find_token_conflicts({CLUSTER_VARIABLE: token_path}, environment)
             self.credentials.replace(Credentials(cluster=next(iter(tokens), None), conflicts=conflicts))
 
         if options.node_urls:
-            self.reloader.watch_files("cluster token file", [] if path is None else [path], load)
+            self.reloader.watch_files("cluster token file", [] if token_path is None else [token_path], load)
 
     def watch_token_file(self, path: Path, guard: ServeRequestGuard) -> None:
         """Admit the callers that a file lists, now and whenever it changes."""

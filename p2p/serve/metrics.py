@@ -49,7 +49,7 @@ class ServeMetrics(Collector):
         self._registry.register(self)
 
     def record_request(self, route: str, status: int, caller: str, seconds: float) -> None:
-        """Count a request; `caller` is the name of its token, or "", so that there are few labels."""
+        """Count a request. `caller` is the name of its token or "", which keeps the number of label values small."""
         self._requests.labels(route, status, caller).inc()
         if status == 200:
             self._seconds.labels(route).observe(seconds)
@@ -59,7 +59,7 @@ class ServeMetrics(Collector):
         self._null_moves.inc()
 
     def render(self) -> bytes:
-        """All metrics in the text format."""
+        """Render all metrics in Prometheus's text format."""
         return generate_latest(self._registry)
 
     def collect(self) -> Iterator[Metric]:

@@ -65,7 +65,7 @@ DRAIN_S = MS_MAX / 1000 + 5.0  # time for open requests to finish at shutdown
 NOTIFY_VARIABLE = "RINGRIFT_SERVE_NOTIFY_URL"
 BACKLOG = 1024
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
-SPARE_FILES = 256  # file handles that connections leave to everything else
+SPARE_FILES = 256  # this many file handles are reserved for uses other than connections
 
 logger = logging.getLogger(__name__)
 
@@ -125,7 +125,7 @@ class MoveServer:
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
-        """Serve until the block ends, and yield the URL; StorageError if the port or the workers cannot be used."""
+        """Serve until the block ends, and yield the URL. Raise StorageError if the port or the workers are unusable."""
         new_rng = np.random.default_rng
         async with self.access.reloader.poll_in_background(), Supervisor([self._workers.service], new_rng()):
             while not self._workers.pids:
@@ -141,8 +141,8 @@ class MoveServer:
     async def _accept_connections(self) -> AsyncIterator[str]:
         listener = await self._bind_socket()
         refusals = RefusalLog(time.monotonic)
-        limit = min(2 * PENDING_MAX * self._workers.count, _raise_open_file_limit() - SPARE_FILES)
-        limits = ConnectionLimits(total=limit, per_site=min(limit, 2 * self._options.open_max))
+        connections_max = min(2 * PENDING_MAX * self._workers.count, _raise_open_file_limit() - SPARE_FILES)
+        limits = ConnectionLimits(total=connections_max, per_site=min(connections_max, 2 * self._options.open_max))
         runner = create_limited_runner(self._build_app(), limits, refusals)
         await runner.setup()
 
@@ -154,6 +154,7 @@ class MoveServer:
             async with ConnectionAcceptor(runner, listener, limits, refusals, self._tls):
                 yield f"{scheme}://{url_host}:{port}"
 
+            # No new connections are accepted now. Give the open requests time to finish.
             self._guard.is_closing = True
             with suppress(TimeoutError):
                 async with asyncio.timeout(DRAIN_S):
@@ -193,12 +194,12 @@ class MoveServer:
     # ---- routes that nodes handle differently ----
 
     async def _handle_health(self, _request: web.Request) -> web.Response:
-        workers = len(self._workers.pids)
+        worker_count = len(self._workers.pids)
         conditions = self._conditions.refresh()  # a champion may have taken over since the last poll
         health = ServeHealth(
-            healthy=workers > 0,
-            status="healthy" if workers else "unhealthy",
-            workers=workers,
+            healthy=worker_count > 0,
+            status="healthy" if worker_count else "unhealthy",
+            workers=worker_count,
             problems=self._list_problems(),
             conditions=conditions,
             duties=self._duties.statuses,
@@ -219,7 +220,7 @@ class MoveServer:
         return raw_json_response(self._openapi)
 
     def _list_problems(self) -> list[str]:
-        """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
+        """List the problems as text. A failed champion update is listed at once, even before its duty is overdue."""
         follow_problem = "" if self._updater is None else self._updater.problem
         problems = [follow_problem]
         for condition in self._conditions.active:
@@ -256,7 +257,7 @@ class MoveServer:
 
 
 async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
-    """Run a server until a signal stops it; ConfigError or StorageError if it cannot start."""
+    """Run a server until a signal stops it. Raise ConfigError or StorageError if it cannot start."""
     server = MoveServer(options, environment)
     task = asyncio.current_task()
     assert task is not None, "this is a coroutine"
@@ -291,7 +292,8 @@ async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -
     """Serve the probes on `--probe-port` over plain HTTP until the block ends, unless `port` is None.
 
     It is open even while the server compiles, loads champions or drains.
-    A port in use is only a warning: the image sets the option, and several containers may share the host's network.
+    A port in use is only a warning: the container image sets the option, and several containers may share the host's
+    network.
     """
     async with AsyncExitStack() as stack:
         if port is not None:

@@ -57,7 +57,7 @@ class ServeOptions:
 
     @property
     def node_urls(self) -> list[URL]:
-        """The nodes to follow; none if a folder is followed, or nothing."""
+        """The URLs of the nodes to follow. The list is empty if `--follow` names a folder or is not given."""
         if not any("://" in source for source in self.follow):
             return []
         return [_parse_node_url(source) for source in self.follow]
@@ -74,7 +74,7 @@ class ServeOptions:
 
 
 def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
-    """The values of `--allow-network` in CIDR notation; each may list several networks or addresses."""
+    """Convert the values of `--allow-network` to CIDR notation. Each may list several networks or addresses."""
     networks = []
     for text in (part for value in values for part in split_list(value)):
         try:

@@ -36,7 +36,7 @@ from ringrift_core.serving.web_game.worker_protocol import (
     WebTaskResult,
 )
 
-UPLOAD_S = 30.0  # the game's limit for a whole request
+UPLOAD_S = 30.0  # the web game's own timeout for a whole request
 # limit on the bytes being received at once; a game server sends up to 16 requests
 UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX
 WARNINGS_BURST = 5
@@ -59,7 +59,7 @@ class WebGameApi:
     def __init__(
         self, workers: MoveWorkerPool, champions: ChampionProvider, metrics: ServeMetrics, clock: Callable[[], float]
     ) -> None:
-        """`clock` returns unix seconds."""
+        """Build the table of handlers. `clock` returns unix seconds."""
         self._workers = workers
         self._champions = champions
         self._metrics = metrics
@@ -80,16 +80,17 @@ class WebGameApi:
     async def _handle_move(self, request: web.Request) -> web.Response:
         """Choose a move for the web game.
 
-        An unplayable position gets a null move, because five errors in a row would stop the requests of all games.
+        An unplayable position gets a null move instead of an error. After five errors in a row, the web game would stop
+        sending requests for all of its games.
         """
-        start = time.monotonic()
+        started_at = time.monotonic()
         body = await self._parse_body(request, request_schemas.WebMoveRequest)
         tier = LADDER[body.difficulty]
         net = None
         detail = None
         try:
             net, champion = await self._choose_net(tier, body.game_state)
-            task = ChooseMove(net, start + tier.think_time_ms / 1000, body)
+            task = ChooseMove(net, started_at + tier.think_time_ms / 1000, body)
             result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
             result = WebTaskResult()
@@ -98,7 +99,7 @@ class WebGameApi:
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
 
-        response = responses.build_move_response(body, result, net, time.monotonic() - start)
+        response = responses.build_move_response(body, result, net, time.monotonic() - started_at)
         return _json_response(response | {"detail": detail})
 
     async def _evaluate_position(self, request: web.Request) -> web.Response:
@@ -136,7 +137,7 @@ class WebGameApi:
         return await self._run_on_worker(request, task, state, champion), net
 
     async def _choose_net(self, tier: DifficultyTier, state: GameState) -> tuple[TierNet, LoadedChampion | None]:
-        """The net of a tier, and the champion if the worker needs it."""
+        """Choose the net for a difficulty tier. Also return the champion if that is the chosen net."""
         champion = await self._champions.get_loaded_champion(str(state.key)) if tier.uses_champion else None
         net = tier.choose_net(champion and champion.player)
         if net.champion_sha256 is None:
@@ -168,7 +169,7 @@ class WebGameApi:
 
         self._uploads_bytes += reserved_bytes
         try:
-            # The clone holds the body, so it is freed before the search begins.
+            # Read through a clone, so that the request does not keep the body in memory during the search.
             content = await read_body(request.clone(client_max_size=bytes_max + 1), UPLOAD_S, bytes_max)
             return msgspec.json.decode(content, type=schema)
         except msgspec.ValidationError as error:

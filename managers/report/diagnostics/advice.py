@@ -38,10 +38,12 @@ class AdviceStyle(NamedTuple):
     scope: str = ""  # the rest of the id, as a template over `node`, `game` and `subject`
     level: Literal["bad", "warn"] = "warn"
     button: RemedyButton | None = None
-    plural: str = ""  # the text for several: a template over `count`, `node`, `games` and `work`
+    # The text of a row with several conditions, as a template over `count`, `node`, `games` and `work`.
+    plural: str = ""
 
 
-STYLES = {  # the ids are released. Types without a style are shown if they need attention
+# The row ids are public and must not change. A type without a style is shown only if it needs attention.
+STYLES = {
     **{type_: AdviceStyle("danger", f"{kind} {{node}}{{game}}") for type_, kind in FINDING_KINDS.items()},
     ConditionType.HALTED: AdviceStyle("halted", level="bad", button=RESUME),
     ConditionType.QUORUM_LOST: AdviceStyle("majority", level="bad", button=MACHINES),
@@ -77,7 +79,8 @@ STYLES = {  # the ids are released. Types without a style are shown if they need
     ConditionType.GAMES_UNAVAILABLE: AdviceStyle("missing", "{game} {subject}", button=MACHINES),
     ConditionType.ROLLBACKS_PAUSED: AdviceStyle("held", "{game}", button=MODELS),
 }
-HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION_ROLLED_BACK})  # they have no row
+# These conditions appear only in the headline, and get no row of advice.
+HEADLINE_TYPES = frozenset({ConditionType.NO_IMPROVEMENT, ConditionType.CHAMPION_ROLLED_BACK})
 FIXED_COSTS = {ConditionType.HALTED: "all work", ConditionType.QUORUM_LOST: "all training and promotions"}
 
 
@@ -94,8 +97,8 @@ def build_advice(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> Advice
     if is_starting_from_scratch(status):
         hints.append(FROM_SCRATCH_HINT)
     headline = choose_headline(status, entries)
-    more = max(0, len(rows) - ADVICE_MAX)
-    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=more, hints=tuple(hints))
+    omitted_count = max(0, len(rows) - ADVICE_MAX)
+    return Advice(at=status.at, headline=headline, advice=rows[:ADVICE_MAX], more=omitted_count, hints=tuple(hints))
 
 
 def is_starting_from_scratch(status: NodeStatus) -> bool:
@@ -116,6 +119,7 @@ def count_advice_kinds(status: NodeStatus) -> Counter[str]:
 
 
 def _restore_if_truncated(status: NodeStatus) -> NodeStatus:
+    """Rebuild the conditions of a status whose list is full, because some may have been cut off."""
     return restore_conditions(status) if len(status.conditions) >= CONDITIONS_MAX else status
 
 
@@ -150,17 +154,17 @@ def slow_node_conditions(rows: Sequence[NodeRow]) -> Iterator[Condition]:
 
 def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condition]:
     """Yield the conditions that get a row, without those that NoCompute or NodeDown already implies."""
-    down = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
+    down_nodes = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
     has_compute = all(condition.type is not ConditionType.NO_COMPUTE for condition in conditions)
     for condition in conditions:
-        if condition.type is ConditionType.NODE_UNSCHEDULABLE and (condition.node in down or not has_compute):
+        if condition.type is ConditionType.NODE_UNSCHEDULABLE and (condition.node in down_nodes or not has_compute):
             continue
         if condition.type in STYLES or (condition.needs_attention and condition.type not in HEADLINE_TYPES):
             yield condition
 
 
 def _choose_style(condition: Condition) -> AdviceStyle:
-    if condition.forwarded:  # a member chooses neither the headline nor a button
+    if condition.forwarded:  # a condition that a member forwarded must not decide the headline or the button
         return AdviceStyle(MEMBER_ROW, condition.type.value, button=MACHINES)
     if condition.type is ConditionType.WORK_STUCK and condition.subject not in LEARNING:
         return STYLES[condition.type]._replace(level="warn")
@@ -211,7 +215,7 @@ def _describe_group(style: AdviceStyle, group: Sequence[Condition]) -> tuple[str
         text, detail = _describe_condition(first)
         names = (other.node if other.node != first.node else other.game or other.subject for other in group[1:])
         others = [name for name in dict.fromkeys(names) if name not in {"", first.game}]
-        if first.reason == "Overdue":  # a controller may know what the duty is waiting for
+        if first.reason == "Overdue":  # another condition of the same game may say what the overdue duty is waiting for
             details = (other.detail for other in group if other.detail and other.game == first.game)
             detail = as_sentence(next(details, ""))
         return text, f"{detail} Also affected: {join_names(others)}." if others else detail
@@ -261,6 +265,7 @@ def _estimate_lost_work(
     lost_games = sum(condition.value or 0.0 for condition in group)
     machine_count = 1 + status.alive_peer_count + sum(not peer.alive for peer in status.peers)
     games = [game for game in status.games if any(game.game == condition.game for condition in group)]
+
     share = 0.0
     text = ""
     match first.type:
@@ -276,6 +281,7 @@ def _estimate_lost_work(
             share = 1 - efficiency.share
             text = f"{share * efficiency.gpu_hours:,.1f} of {efficiency.gpu_hours:,.1f} GPU hours"
         case ConditionType.GAMES_UNAVAILABLE:
+            # Each configuration counts as an equal part of the cluster's work.
             played_games = max(1, lost_games, *(game.games for game in games))
             share = lost_games / played_games / max(1, len(status.games))
             text = f"{lost_games:,.0f} of {played_games:,.0f} games"

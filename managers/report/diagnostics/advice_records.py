@@ -24,10 +24,10 @@ RESUME = RemedyButton(label="Resume", method="POST", path="/admin/resume", body=
 class Headline(StateRecord):
     """The one sentence that says how the cluster is doing."""
 
-    id: Line  # stays the same while the wording of the same thing changes
+    id: Line  # identifies the subject, and stays the same when only the wording changes
     level: Literal["bad", "news", "quiet"]  # bad: a problem needs a person; news: an outcome; quiet: nothing new
     text: Line
-    second: LongLine = ""  # what is stuck, or the cause
+    second: LongLine = ""  # a second sentence that says what is stuck, or gives the cause
 
 
 class AdviceRow(StateRecord):

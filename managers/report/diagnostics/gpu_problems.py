@@ -26,7 +26,7 @@ def find_gpu_conditions(
         for index, row in enumerate(row for row in machine.lacks if row.kind == "gpu"):
             yield _degraded_condition(node, f"device {index}", f"{node}: {row.text}")
 
-    # Find the work that has had enough time to get a GPU.
+    # Find the jobs that have been queued or running long enough to have been given a GPU.
     jobs = [job for job in state.jobs.active.values() if uses_gpu(job.task)]
     waiting = (job for job in jobs if job.status is JobStatus.QUEUED and not is_child_task(job.task))
     overdue_job = next((job for job in waiting if queue_wait_s(job, now) >= IDLE_S), None)
@@ -40,9 +40,9 @@ def find_gpu_conditions(
             yield _degraded_condition(node, "placement", f"{node}: {node_gpus.astray}")
         member = state.members.get(node)
         if state.halt is None and member is not None and member.cores and not member.draining:
-            idle = [device for device in node_gpus.devices if not device.jobs and not device.trouble]
+            idle_gpus = [device for device in node_gpus.devices if not device.jobs and not device.trouble]
             cpu_job = find_job_running_on_cpu(jobs_by_node.get(node, ()), node_gpus)
-            text = _describe_idle_gpus(node, idle, cpu_job, overdue_job)
+            text = _describe_idle_gpus(node, idle_gpus, cpu_job, overdue_job)
             if text:
                 yield _degraded_condition(node, "idle", text)
 
@@ -65,8 +65,8 @@ def describe_gpu(gpu: GpuReport) -> str:
 
 def find_job_running_on_cpu(running: Iterable[Job], gpus: NodeGpus) -> Job | None:
     """Return the first of a node's running jobs that was granted no GPU, or None if all have one."""
-    granted = {name for device in gpus.devices for name in device.jobs}
-    return next((job for job in running if job.id not in granted), None)
+    jobs_with_gpu = {name for device in gpus.devices for name in device.jobs}
+    return next((job for job in running if job.id not in jobs_with_gpu), None)
 
 
 def queue_wait_s(job: Job, now: float) -> float:
@@ -80,7 +80,7 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
     if job is None or not idle:
         return ""
 
-    names = ", ".join(str(device.index) for device in idle)
+    gpu_indices = ", ".join(str(device.index) for device in idle)
     activity = "is running on CPU cores there" if job is cpu_job else "is waiting"
     free_bytes = max((device.memory_free_bytes or 0 for device in idle), default=0)
     if all(device.memory_free_bytes is not None for device in idle) and free_bytes < required_gpu_bytes(
@@ -97,4 +97,4 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
         )
     else:
         reason = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
-    return f"GPU {names} of {node} is idle while {job.id} {activity}; {reason}"
+    return f"GPU {gpu_indices} of {node} is idle while {job.id} {activity}; {reason}"

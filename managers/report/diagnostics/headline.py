@@ -1,4 +1,4 @@
-"""Chooses the headline: the first sentence that is true, in the order of RULES; pure."""
+"""Chooses the headline of a status from the first rule in RULES that applies; pure."""
 
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
@@ -75,6 +75,7 @@ def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Head
 
     A stuck promotion does not count, because it may only be waiting a few seconds for another node's file.
     """
+    # Find the kinds of jobs that are stuck or stalled in every game.
     games = {row.game for row in status.games}
     stuck = {(wait.subject, wait.game) for wait in own_conditions(status, ConditionType.WORK_STUCK)}
     stalled = {(condition.type, condition.game) for condition in status.conditions if not condition.forwarded}
@@ -84,13 +85,13 @@ def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Head
         if all((kind, game) in stuck or (duty.condition_type, game) in stalled for game in games)
     }
 
-    severe = [entry for entry in problems if entry.row.level == "bad"]
+    severe_problems = [entry for entry in problems if entry.row.level == "bad"]
     blockers = [
         entry.row
-        for entry in severe
+        for entry in severe_problems
         if entry.kind == "machines" or (entry.kind == "waits" and entry.scope in stopped_work)
     ]
-    blockers += [entry.row for entry in severe if entry.kind == "danger"]
+    blockers += [entry.row for entry in severe_problems if entry.kind == "danger"]
     if not blockers:
         return None
     problem = blockers[0]
@@ -139,18 +140,20 @@ def _champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> 
     game, champion = champions[0]
     age_s = status.at - champion.since
     distribution = status.model_distribution.get(champion.sha256)
-    age = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {text_format.format_date(champion.since)}"
-    parts = [describe_strength(champion), age]
+    age_text = f"{format_duration(age_s)} old" if age_s < DAY_S else f"since {text_format.format_date(champion.since)}"
+    parts = [describe_strength(champion), age_text]
     if distribution is not None:
-        installed = len(distribution.nodes)
-        parts.append(f"on {installed} of {count_with_noun(installed + len(distribution.missing), 'machine')}")
+        installed_count = len(distribution.nodes)
+        parts.append(
+            f"on {installed_count} of {count_with_noun(installed_count + len(distribution.missing), 'machine')}"
+        )
 
     level: Literal["news", "quiet"] = "news" if _is_recent_champion(champion, status.at) else "quiet"
-    latest = ", ".join(parts)
+    champion_text = ", ".join(parts)
     if len(status.games) == 1:
-        return Headline(id="training", level=level, text=f"Training {game}: champion {latest}.")
+        return Headline(id="training", level=level, text=f"Training {game}: champion {champion_text}.")
     text = f"Training {join_names([row.game for row in status.games])}."
-    return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {latest}.")
+    return Headline(id="training", level=level, text=text, second=f"Latest champion: {game} {champion_text}.")
 
 
 def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline:
@@ -162,6 +165,7 @@ def _no_champion_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) 
 
 
 def _progress_to_champion(game: GameStatus) -> tuple[int, float]:
+    """Return a sort key: the stage that a game has reached, then the finished share of that stage."""
     return (0, 0.0) if game.step is None else (game.step.number, game.step.share or 0.0)
 
 
@@ -225,7 +229,7 @@ def _explain_plateau(status: NodeStatus, problems: Sequence[AdviceEntry]) -> str
         if champion.kind == "manual" and champion.since > plateau_start(champion):
             return f"The champion of {game} was promoted without a gauntlet, and no rating shows a gain."
     games_with_candidates = (row for row in status.games if row.candidates)
-    latest = max(games_with_candidates, key=lambda row: row.candidates[0].at, default=None)
-    if latest is None or not latest.candidates[0].reason:
+    latest_game = max(games_with_candidates, key=lambda row: row.candidates[0].at, default=None)
+    if latest_game is None or not latest_game.candidates[0].reason:
         return "No cause was found."
-    return f"The latest candidate of {latest.game}: {text_format.add_period(latest.candidates[0].reason)}"
+    return f"The latest candidate of {latest_game.game}: {text_format.add_period(latest_game.candidates[0].reason)}"

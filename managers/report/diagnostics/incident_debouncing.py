@@ -19,7 +19,7 @@ QUIET_START_S = 15.0  # no incident opens until this long after a starting or wa
 QUORUM_WAIT_S = 60.0  # this long after a start, a missing quorum is itself an incident
 OUTAGES_KNOWN_S = 50.0  # an outage that persists is detected again within this time after a start
 ALL_KNOWN_S = 150.0  # any other condition is detected again within this time after a start or a change of leader
-STALE_S = 10.0  # after a change of leader, conditions may still come from the previous status
+STALE_S = 10.0  # for this long after a change of leader, conditions may still come from the previous status
 CONFIRMED_MAX = 20_000
 
 ChangeKind = Literal["raised", "resolved", "removed", "handed_over"]
@@ -27,7 +27,7 @@ ChangeKind = Literal["raised", "resolved", "removed", "handed_over"]
 
 @dataclass(frozen=True, slots=True)
 class TrackerContext:
-    """The situation of the process that tracks incidents; the defaults are those of one without a cluster."""
+    """What the process that tracks incidents knows about its cluster. The defaults suit a process without one."""
 
     node: str = ""
     is_leader: bool = True
@@ -56,8 +56,8 @@ class IncidentTracker:
         self._quiet_until = math.inf
         self._first_seen: dict[ConditionKey, float] = {}
         self._last_seen: dict[ConditionKey, float] = {}
-        # An ordered set of the conditions seen in the present role, whose absence therefore proves that they have
-        # ended.
+        # The conditions that were seen since `_role_since`, as an ordered set. This process is able to detect them,
+        # so their absence proves that they have ended.
         self._confirmed: dict[ConditionKey, None] = {}
 
     def update(self, now: float, conditions: Iterable[Condition], observer: TrackerContext) -> list[IncidentChange]:
@@ -91,19 +91,19 @@ class IncidentTracker:
 
     def resolution(self, key: ConditionKey) -> ChangeKind | None:
         """Return how an incident has ended, or None if it persists or this process cannot tell yet."""
-        kind, node, _game, _subject = key
+        condition_type, node, _game, _subject = key
         observer = self.observer
         if key in self._last_seen or node in observer.unreachable:
             return None
         if node and observer.members is not None and node not in observer.members:
             return "removed"
-        if kind in {ConditionType.QUORUM_AT_RISK, ConditionType.QUORUM_LOST} and not observer.has_quorum:
+        if condition_type in {ConditionType.QUORUM_AT_RISK, ConditionType.QUORUM_LOST} and not observer.has_quorum:
             return None
         return "resolved" if key in self._confirmed else self._inherited_resolution(key)
 
     def _inherited_resolution(self, key: ConditionKey) -> ChangeKind | None:
         """Decide the outcome of an incident that only an earlier run or another leader has seen."""
-        kind, node, game, subject = key
+        condition_type, node, game, subject = key
         observer = self.observer
         own_duties = observer.duties if node in {"", observer.node} else ()
         for duty in own_duties:
@@ -112,9 +112,9 @@ class IncidentTracker:
                 return "resolved" if (duty.last_success_at or 0.0) >= self._role_since - STALE_S else None
 
         # Other problems are over if they were not detected again in time.
-        if kind in OUTAGE_TYPES or node == observer.node:
-            known_s = OUTAGES_KNOWN_S if kind in OUTAGE_TYPES else ALL_KNOWN_S
-            return "resolved" if self._now - self._awake_since >= known_s else None
+        if condition_type in OUTAGE_TYPES or node == observer.node:
+            detection_s = OUTAGES_KNOWN_S if condition_type in OUTAGE_TYPES else ALL_KNOWN_S
+            return "resolved" if self._now - self._awake_since >= detection_s else None
         if self._now - self._role_since < ALL_KNOWN_S or not observer.has_quorum:
             return None
         return "resolved" if observer.is_leader else "handed_over"
@@ -124,6 +124,7 @@ class IncidentTracker:
         return self._now < self._quiet_until and not is_overdue
 
     def _advance_time(self, now: float, observer: TrackerContext) -> None:
+        """Advance the clock, and discard the observations that a sleep or a change of role has made invalid."""
         has_slept = now - self._now > SUSPENDED_S
         if has_slept:
             self._awake_since = now

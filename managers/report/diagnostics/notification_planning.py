@@ -20,7 +20,8 @@ WINDOW_S = 6 * 3600.0
 THROTTLED_S = 1800.0
 TEXT_MAX = 2000  # characters; chat services refuse long messages
 TOPICS_MAX = 500
-UNLOGGED = {"detail": "", "remedy": ""}  # a resolution does not repeat these
+# The log leaves these fields empty, because the message about a resolution does not repeat them.
+UNLOGGED = {"detail": "", "remedy": ""}
 
 NotificationKind = Literal["trouble", "champion", "test"]
 # Returns how long a condition must hold before it is sent, or None to never send it.
@@ -32,8 +33,8 @@ class NotificationLogEntry(StateRecord):
 
     model_config = ConfigDict(extra="ignore")  # later releases may add fields
 
-    at: Time = 0.0  # of two entries, the later one wins
-    firing: tuple[Condition, ...] = ()
+    at: Time = 0.0  # when two logs are merged, the entry with the later time is kept
+    firing: tuple[Condition, ...] = ()  # the conditions that the receiver was told about and still considers open
     sent_at: tuple[Time, ...] = ()  # the times of the latest BURST messages
 
 
@@ -75,11 +76,11 @@ def _find_unsent_incidents(
 
     Younger incidents join the message of a due one, because they often have the same cause.
     """
-    notified = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
+    sent_severities = {condition.key: condition.severity for entry in log.values() for condition in entry.firing}
     unsent = []
     is_due = False
     for key, condition in tracker.open.items():
-        if condition.severity is Severity.INFO or notified.get(key) in {condition.severity, Severity.CRITICAL}:
+        if condition.severity is Severity.INFO or sent_severities.get(key) in {condition.severity, Severity.CRITICAL}:
             continue
         delay_s = delay(condition)
         active_s = tracker.active_duration_s(key)
@@ -96,7 +97,7 @@ def _find_resolved_incidents(now: float, tracker: IncidentTracker, log: Notifica
             outcome = tracker.resolution(condition.key)
             if outcome is not None and outcome != "handed_over":
                 closed.append(IncidentChange(outcome, condition))
-        # The all-clear for a topic is never throttled.
+        # The message that resolves the last incidents of a topic is never throttled.
         if len(closed) == len(entry.firing) or not _is_throttled(now, entry):
             yield from closed
 
@@ -115,10 +116,10 @@ def _build_log_entries(now: float, log: NotificationLog, changes: Iterable[Incid
     entries = {}
     for topic, group in by_topic.items():
         previous = log.get(topic, NotificationLogEntry())
-        changed = {condition.key for _, condition in group}
-        firing = [condition for condition in previous.firing if condition.key not in changed]
+        changed_keys = {condition.key for _, condition in group}
+        firing = [condition for condition in previous.firing if condition.key not in changed_keys]
         firing += [condition.model_copy(update=UNLOGGED) for change, condition in group if change == "raised"]
         sent_at = (*previous.sent_at, now)[-BURST:] if firing else previous.sent_at
-        # The previous sender's clock may be ahead
+        # The new entry must be later than the previous one, even if the previous sender's clock is ahead.
         entries[topic] = NotificationLogEntry(at=max(now, previous.at + 0.001), firing=tuple(firing), sent_at=sent_at)
     return entries

@@ -18,7 +18,7 @@ DOWN_AFTER_S = 10.0  # a node is down after this long without contact; a live no
 RESTART_S = 300.0  # a node that was stopped cleanly, or starts together with this one, gets this long to come back
 STARTUP_S = 30.0  # the nodes of a starting cluster get this long to find each other
 SUSPENDED_S = 30.0  # a longer pause between two updates means that this machine was asleep
-MASS_FAILURE_MIN = 3  # fewer lost spot machines are normal, even in a small cluster
+MASS_FAILURE_MIN = 3  # losing fewer spot machines than this at once is normal, even in a small cluster
 
 
 class AbsenceReason(StrEnum):
@@ -40,7 +40,7 @@ class MemberReachability:
     stopped: Collection[str] = ()  # members that announced their shutdown
     paused: Collection[str] = ()  # members that their owners paused, or whose machines are being reclaimed
     unschedulable: Mapping[str, str] = field(default_factory=dict)  # why each node gets no jobs
-    disconnected_voters: Collection[str] = ()  # without a Raft connection to this node
+    disconnected_voters: Collection[str] = ()  # the voters that have no Raft connection to this node
 
 
 class OutageDetector:
@@ -73,8 +73,8 @@ class OutageDetector:
         members = view.state.members
         if now >= self._contacts_valid_at:
             self._contacted = {*self._contacted, *view.reachable} & members.keys()
-        lost = {*view.unreachable, *view.disconnected_voters} & members.keys()
-        self._lost_at = {node: self._lost_at.get(node, now) for node in sorted(lost)}
+        lost_nodes = {*view.unreachable, *view.disconnected_voters} & members.keys()
+        self._lost_at = {node: self._lost_at.get(node, now) for node in sorted(lost_nodes)}
         absences = {
             node: self._classify_absence(members[node], view, now - lost_at)
             for node, lost_at in self._lost_at.items()
@@ -141,14 +141,14 @@ def _node_down_condition(node: str, absence: AbsenceReason) -> Condition:
 def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     voters = state.acting_voters
     missing = [node for node in voters if node in absent]
-    responding = len(voters) - len(missing)
+    responding_count = len(voters) - len(missing)
     majority = len(voters) // 2 + 1
-    if not missing or responding > majority:
+    if not missing or responding_count > majority:
         return
 
-    count_text = f"{responding} of {len(voters)} voters responding"
+    count_text = f"{responding_count} of {len(voters)} voters responding"
     remedy = f"Restart {join_names(missing)}"
-    if responding < majority:
+    if responding_count < majority:
         yield Condition(
             type=ConditionType.QUORUM_LOST,
             reason="VotersDown",

@@ -17,9 +17,10 @@ from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY, INTENDED
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
 
-RECENT_S = 6 * 3600.0  # this long without a measured gain is a plateau
+RECENT_S = 6 * 3600.0  # a game that goes this long without a measured gain in strength has reached a plateau
 LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # without these a game learns nothing new
-FAILING_GRACE_S = 30.0  # during an election, no node can save the state
+# A problem must last this long to be escalated, because no node can save the state during an election.
+FAILING_GRACE_S = 30.0
 STARTUP_GRACE_S = 90.0  # the other voters get this long to start
 REASONS_MAX = 3  # a line about several similar problems gives at most this many reasons
 SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
@@ -49,7 +50,7 @@ def derive_conditions(status: NodeStatus, waits: Sequence[Condition] = ()) -> tu
 
 
 def escalate_severity(condition: Condition, status: NodeStatus) -> Condition:
-    """Raise the severity of a node's condition once neither an election nor a start explains it."""
+    """Raise the severity of a node's condition once it has lasted too long to be due to an election or a start."""
     has_lasted = status.at - (condition.since or status.at) >= FAILING_GRACE_S and status.uptime_s >= STARTUP_GRACE_S
     if has_lasted and condition.type is ConditionType.NODE_FAILING:
         return condition.model_copy(update={"severity": Severity.CRITICAL})
@@ -83,8 +84,8 @@ def has_majority(status: NodeStatus) -> bool:
 def cluster_up_since(status: NodeStatus) -> float:
     """Return since when the cluster has been working: the start of the oldest session of a live node."""
     # A session number is normally the start time in milliseconds.
-    sessions = [peer.session / 1000 for peer in status.peers if peer.alive and peer.session >= CLOCK_SESSION_MIN]
-    return min([status.at - status.uptime_s, *sessions])
+    session_starts = [peer.session / 1000 for peer in status.peers if peer.alive and peer.session >= CLOCK_SESSION_MIN]
+    return min([status.at - status.uptime_s, *session_starts])
 
 
 def champion_label(champion: ChampionStatus) -> str:
@@ -222,6 +223,7 @@ def _check_pending_upgrade(status: NodeStatus) -> Iterator[Condition]:
 
 
 def _unpaused_training_s(status: NodeStatus, game: GameStatus) -> float:
+    """Return how long a game has been in training since the cluster started or the game was resumed."""
     return 0.0 if status.halt is not None else status.at - max(cluster_up_since(status), game.resumed_at or 0.0)
 
 
@@ -229,11 +231,11 @@ def _check_rejected_candidates(status: NodeStatus) -> Iterator[Condition]:
     for game in unpaused_games(status):
         if game.stuck >= CANDIDATES_STUCK:
             verdict = game.candidates[0].reason if game.candidates else ""
-            latest = f". The latest: {verdict}" if verdict else ""
+            verdict_text = f". The latest: {verdict}" if verdict else ""
             yield Condition(
                 type=ConditionType.CANDIDATES_REJECTED,
                 message=f"{game.game} is not improving.",
-                detail=f"{text_format.spell_number(game.stuck)} candidates in a row did not pass{latest}",
+                detail=f"{text_format.spell_number(game.stuck)} candidates in a row did not pass{verdict_text}",
                 remedy=PLATEAU_REMEDY,
                 game=game.game,
             )
@@ -310,12 +312,12 @@ def _check_stuck_work(status: NodeStatus, waits: Sequence[Condition]) -> Iterato
 
 def _check_offline_shards(status: NodeStatus) -> Iterator[Condition]:
     for missing in status.missing:
-        games = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)"
+        games_text = f"{missing.games:,} games of {missing.game} ({missing.shards:,} shards)"
         nodes = missing.nodes
         yield Condition(
             type=ConditionType.GAMES_UNAVAILABLE,
-            severity=Severity.INFO,  # the alarm is NodeDown
-            message=f"{games} are only on machines that are offline.",
+            severity=Severity.INFO,  # the condition NodeDown already alerts people
+            message=f"{games_text} are only on machines that are offline.",
             remedy=f"They were last seen on {join_names(nodes)}: restart {'it' if len(nodes) == 1 else 'them'}.",
             game=missing.game,
             subject=" ".join(nodes),

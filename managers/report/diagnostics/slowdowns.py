@@ -1,8 +1,8 @@
 """Computes each machine's expected speed, and why it is slower; pure.
 
 A machine's expected speed is that of comparable machines that nothing holds back, or else its cores times what the
-other machines reach per core. Cores that train or test nets play nothing, so they are left out of both figures. Each
-cause has a figure that proves it. A machine without work is not at fault: the cluster is.
+other machines reach per core. Cores that train or test nets run no selfplay, so both figures leave them out. Each
+cause includes the measurement that shows it. Idle cores are blamed on the cluster's lack of work, not on the machine.
 """
 
 from collections import Counter, defaultdict
@@ -26,7 +26,8 @@ CLOCK_S = 60.0  # nodes refuse calls from nodes whose clocks differ by more than
 SLOW_S = 1.0  # with a longer heartbeat round trip, a machine loses time on every file and command
 IDLE_S = 60.0  # jobs take seconds to begin, so a shorter idle time is normal
 IDLE_SHARE = 0.25  # this share of a machine's cores may be idle, because a core is kept for each free GPU
-MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})  # reported with their figures
+# Machines report these reasons themselves, with measurements, so they are not listed a second time.
+MEASURED = frozenset({unschedulable.DISK_PRESSURE, unschedulable.MEMORY_PRESSURE})
 MAKERS = ("NVIDIA ", "GeForce ", "Tesla ")  # uninformative words in GPU names
 
 
@@ -53,7 +54,7 @@ def add_slowdown_causes(rows: Iterable[NodeRow], inputs: SlowdownInputs) -> tupl
 
 
 class SlowdownAnalyzer:
-    """Finds the causes of single machines; the constructor scans the jobs of the cluster once."""
+    """Finds out why each machine is slow. The constructor scans the jobs of the cluster once for all machines."""
 
     def __init__(self, inputs: SlowdownInputs, alive: Collection[str]) -> None:
         """Index the jobs and reports. Only the reports of the `alive` nodes are still valid."""
@@ -161,6 +162,7 @@ class SlowdownAnalyzer:
             yield Condition(type=ConditionType.NETWORK_DEGRADED, message=text, value=row.round_trip_s)
 
     def _idle_causes(self, row: NodeRow) -> Iterator[Condition]:
+        """Yield a condition if too many of a machine's cores have been idle for a while, and say why."""
         state = self._inputs.state
         now = self._inputs.now
         jobs = self._jobs.get(row.node_id, [])
@@ -193,7 +195,7 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
 
     `shares` has the share of each machine's cores that is available for selfplay now.
     """
-    # The reference is what the machines that nothing holds back would play with all their cores.
+    # The reference machines are those without a slowdown. Scale their rates up to all their cores.
     unhindered_rows = [row for row in rows if row.games_per_h and shares.get(row.node_id) and runs_at_full_speed(row)]
     full_rates = {row.node_id: (row.games_per_h or 0.0) / shares[row.node_id] for row in unhindered_rows}
     nodes_by_hardware = defaultdict[str, list[str]](list)
@@ -202,7 +204,9 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
     typical_rates = {
         hardware: median_high(full_rates[node] for node in nodes) for hardware, nodes in nodes_by_hardware.items()
     }
-    per_core = median_high(full_rates[row.node_id] / row.cores for row in unhindered_rows) if unhindered_rows else 0.0
+    rate_per_core = (
+        median_high(full_rates[row.node_id] / row.cores for row in unhindered_rows) if unhindered_rows else 0.0
+    )
 
     # Compare with the same hardware if possible, and otherwise per core. A machine is never its own only reference.
     expected: dict[str, float | None] = {}
@@ -214,14 +218,14 @@ def expected_games_per_h(rows: Sequence[NodeRow], shares: Mapping[str, float]) -
         elif row.hardware in typical_rates and nodes_by_hardware[row.hardware] != only_this_node:
             expected[row.node_id] = share * typical_rates[row.hardware]
         elif unhindered_rows and [other.node_id for other in unhindered_rows[:2]] != only_this_node:
-            expected[row.node_id] = share * row.cores * per_core
+            expected[row.node_id] = share * row.cores * rate_per_core
         else:
             expected[row.node_id] = None
     return expected
 
 
 def runs_at_full_speed(row: NodeRow) -> bool:
-    """Whether nothing holds a machine back now; a disk that will be full later does not."""
+    """Whether nothing is slowing a machine down now. A forecast that its disk will fill up does not count."""
     return not row.unfit and all(cause.kind not in SLOWING | {"work"} for cause in row.causes)
 
 

@@ -1,4 +1,4 @@
-"""Rebuilds the conditions of a status that may lack some. Nothing else turns the released lists back into conditions.
+"""Rebuilds the missing conditions of a status. Only this module turns `findings` and `waits` back into conditions.
 
 Nodes before 0.4.0 send only `findings` and `waits`, and any node truncates the lists of a very large status.
 """
@@ -28,13 +28,13 @@ def findings_to_conditions(rows: Iterable[FindingRow], node: str) -> Iterator[Co
     """Convert the `findings` that `node` reported to conditions."""
     types = {kind: condition_type for condition_type, kind in FINDING_KINDS.items()}
     for index, row in enumerate(rows):
-        is_file = row.what in CANONICAL
+        is_net_file = row.what in CANONICAL
         yield Condition(
-            type=ConditionType.CHAMPION_NOT_INSTALLED if is_file else types.get(row.what, ConditionType.UNKNOWN),
-            reason=row.what.title() if is_file else "",
+            type=ConditionType.CHAMPION_NOT_INSTALLED if is_net_file else types.get(row.what, ConditionType.UNKNOWN),
+            reason=row.what.title() if is_net_file else "",
             message=row.text,
             remedy=row.advice,
-            node=node if is_file else row.node,
+            node=node if is_net_file else row.node,
             game=row.game,
             subject=str(index),
         )

@@ -1,7 +1,7 @@
-"""The stage that a configuration's next champion has reached, and when the following ones are expected; pure.
+"""Reports which stage the next champion of a configuration has reached, and predicts the remaining stages; pure.
 
-Each time has a range. The best source comes first: what the running job has measured, then the latest jobs of its
-kind or the recent rate of games, then a first guess from the settings and the cores.
+Each estimate has a range, and uses the best available source: the running job's measurements, the latest jobs of its
+kind or the recent rate of games, or else a cost model that is based on the settings and the cores.
 """
 
 from collections.abc import Iterator, Mapping
@@ -27,13 +27,13 @@ SCANNED_JOBS_MAX = 2_000  # the search for recent durations covers at most this 
 VERDICTS_MAX = 20  # the pass probability is estimated from this many recent candidates
 VERDICTS_MIN = 5
 PASSED_STATUSES = frozenset({NetStatus.PASSED, NetStatus.PROMOTED, NetStatus.ROLLED_BACK})
-LATE = 0.25  # a job that takes longer than expected is given this share of its time so far
+LATE = 0.25  # a job is expected to need at least this share of its elapsed time again, even if it is overdue
 NO_GAUGE = ProgressMetrics()
 
 
 @dataclass(frozen=True, slots=True)
 class SelfplayRate:
-    """Games per hour as measured recently, and the slowest and the fastest part of that time."""
+    """The recent games per hour. `spread` has the lowest and the highest rate within the measured period."""
 
     per_h: float | None = None
     spread: tuple[float, float] | None = None
@@ -73,29 +73,31 @@ class EtaEstimator:
 
     def time_left(self, job: Job) -> TimeEstimate:
         """Estimate how long a job will still take. It is unknown for selfplay, which runs until it is stopped."""
-        run = self.job_progress_metrics(job).run
+        job_forecast = self.job_progress_metrics(job).run
         spent_s = self.elapsed_s(job)
-        if run is not None:  # the job has measured its own speed
-            low_s, likely_s, high_s = sorted((run.low_s, run.likely_s, run.high_s))
+        if job_forecast is not None:  # the job has measured its own speed
+            low_s, likely_s, high_s = sorted((job_forecast.low_s, job_forecast.likely_s, job_forecast.high_s))
             return TimeEstimate(likely_s, low_s, high_s).minus_elapsed(spent_s)
         if job.kind == "selfplay":
             return UNKNOWN
 
         compiled_share = self.job_progress_metrics(job).compiled
-        if compiled_share is not None and self.guess is not None:  # its work has not begun
+        if compiled_share is not None and self.guess is not None:  # the job is still compiling its kernels
             compile_time = self.guess.compile_time_left(compiled_share)
             return compile_time.followed_by(self.typical_job_duration(job.game, job.kind, job))
 
-        # Earlier jobs that were already finished at this point say nothing about this one.
+        # Only earlier jobs that took longer than this one has run so far can predict its end.
         durations_s = self._recent_durations_s(job.game, job.kind)
         longer_s = [duration_s for duration_s in durations_s if duration_s > spent_s]
         if longer_s:
             return TimeEstimate.from_durations(longer_s).minus_elapsed(spent_s)
+
+        # No earlier job took this long. Use the typical duration, but predict at least LATE of the elapsed time.
         expected = self.typical_job_duration(job.game, job.kind, job).minus_elapsed(spent_s)
         return expected.in_parallel(TimeEstimate(LATE * spent_s, 0.0, spent_s))
 
     def kernel_compile_progress(self, game: str) -> float | None:
-        """Return the compiled share of the kernels, or None unless all of a game's selfplay awaits them."""
+        """Return the share of the kernels that is compiled, or None unless all started selfplay jobs are compiling."""
         jobs = self.state.jobs.active_for_game(game, "selfplay")
         shares = [self.job_progress_metrics(job).compiled for job in jobs if job.started_at]
         return None if None in shares else max((share for share in shares if share is not None), default=None)
@@ -105,8 +107,8 @@ class EtaEstimator:
         if rate.per_h or self.guess is None:
             return rate.time_to_play(count)
         compiled_share = self.kernel_compile_progress(game)
-        compiling = NOW if compiled_share is None else self.guess.compile_time_left(compiled_share)
-        return self.guess.selfplay_time(game, count).followed_by(compiling)
+        compile_time = NOW if compiled_share is None else self.guess.compile_time_left(compiled_share)
+        return self.guess.selfplay_time(game, count).followed_by(compile_time)
 
     def elapsed_s(self, job: Job) -> float:
         """Return how long a job has been running."""
@@ -143,11 +145,11 @@ def candidate_stage(
     """Return the furthest stage that a candidate has reached. `progress` describes the running jobs, by id."""
     learner = eta.state.learner(game)
     jobs = eta.state.jobs
-    passed = [
+    passed_nets = [
         net for net in learner.nets.values() if net.status is NetStatus.PASSED and net.against == learner.champion
     ]
-    if passed:
-        return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
+    if passed_nets:
+        return CandidateStage(number=3, share=None, text=f"v{passed_nets[-1].version} has passed its gauntlet")
 
     gauntlets = (job for job in jobs.active_for_game(game, "gauntlet") if not is_dry_run_gauntlet(job.task))
     if (gauntlet := next(gauntlets, None)) is not None:

@@ -12,8 +12,9 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import JobStatus
 from managers.state.records.ladder_ratings import RatingTask
 
-RATING_WAIT_MAX_S = 1800.0  # a command that has its champions waits at most this long for their ratings
-UNRATED_TEXTS = {  # by `unrated_reason`; each is the predicate of a sentence about the champion
+# Once a command has reached its goal of champions, it waits at most this long for their ratings.
+RATING_WAIT_MAX_S = 1800.0
+UNRATED_TEXTS = {  # by `unrated_reason`; each text follows the champion's name in a sentence
     "UpgradePending": "will be rated against the bundled net once the upgrade is finalized",
     "Paused": "will be rated once its game is resumed",
     "Halted": "will be rated once jobs are resumed",
@@ -38,6 +39,7 @@ def explain_missing_rating(state: ClusterState, status: NodeStatus, game: GameSt
 
 
 def _find_unrated_reasons(state: ClusterState, status: NodeStatus, game: GameStatus) -> Iterator[str]:
+    """Yield the reasons why a champion is not rated yet, the most important first."""
     if state.schema_version < RatingTask.SINCE:
         yield "UpgradePending"
     if game.paused:
@@ -69,7 +71,7 @@ def describe_champions(status: NodeStatus) -> Iterator[str]:
 
 
 class RatingWait:
-    """Decides whether a command that has its champions keeps running until they are rated."""
+    """Decides whether a command that has reached its goal of champions keeps running until they are rated."""
 
     def __init__(self, status: NodeStatus) -> None:
         """Start to wait, given the first status that has all champions."""

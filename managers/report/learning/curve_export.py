@@ -13,7 +13,8 @@ CSV_COLUMNS = (
     *(f"validation_{name}" for name in LOSSES), "elo", "elo_margin", "games", "job", "version", "sha256", "arch",
     "batch",
 )  # fmt: skip
-LADDER_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo")  # last, so that no released column moves
+# These columns come last, so that the columns of earlier releases keep their positions.
+LADDER_COLUMNS = ("vs_bundled", "elo_scale", "elo_bound", "old_scale_elo")
 Scalars = tuple[int, float, Mapping[str, object]]  # TensorBoard's step, unix seconds, values by tag
 
 
@@ -66,7 +67,7 @@ def tensorboard_filename(game: str) -> str:
 
 def encode_tensorboard(curves: LearningCurves) -> bytes:
     """Encode the curves as a TensorBoard event file. The step counts samples, except in `elo/by_cents`."""
-    from tensorboard.compat.proto.event_pb2 import Event  # noqa: PLC0415 - most nodes never need its memory
+    from tensorboard.compat.proto.event_pb2 import Event  # noqa: PLC0415 - a late import saves memory
     from tensorboard.summary.writer.record_writer import RecordWriter  # noqa: PLC0415
 
     content = io.BytesIO()

@@ -1,7 +1,7 @@
 """Time estimates with a range, and a cost model for jobs whose duration has not been measured yet; pure.
 
-The costs are those of one core of a server on square8, and grow with the number of cells as they do up to the largest
-board.
+The costs were measured on square8 with one server core. For other boards, they are scaled by a power of the number of
+cells.
 """
 
 from collections.abc import Callable
@@ -30,7 +30,7 @@ GAUNTLET_GAME = (0.5, 1.3)  # a gauntlet game against a player without a net
 STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 
 USUAL_STEPS = 2500  # the assumed length of a run whose steps are not configured
-THREADS_POWER = 0.6  # a training run speeds up less than its core count
+THREADS_POWER = 0.6  # the speed of a training run grows with this power of its number of cores
 COMPILE_S = 90.0  # the time to compile all kernels for the first games
 FASTER = 2.0  # how much faster a machine may be than the measured one
 SLOWER = 3.0  # how much slower it may be
@@ -99,11 +99,13 @@ class FallbackDurationModel:
             return self._with_uncertainty(self._training_s(game, job))
         if kind != "gauntlet":
             return UNKNOWN
+
+        # Add up the expected games against each opponent, weighted by their cost.
         roles = gauntlet_opponent_roles(has_champion=self.state.learner(game).champion is not None, anchors=0)
-        cost = sum(
+        weighted_games = sum(
             forecast.likely * forecast.cost_per_game for forecast in map(MatchupLengthForecast.not_started, roles)
         )
-        return self._with_uncertainty(cost * scale_cost_to_board_size(game, GAUNTLET_GAME))
+        return self._with_uncertainty(weighted_games * scale_cost_to_board_size(game, GAUNTLET_GAME))
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""
@@ -111,6 +113,7 @@ class FallbackDurationModel:
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
+            # STEP is the cost of the smallest batch, so a larger batch counts as several steps.
             steps = job.task.steps * job.task.batch / BATCH_MIN
             cores = job.cores
         else:
@@ -121,6 +124,7 @@ class FallbackDurationModel:
         return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
+        """Turn a modelled duration into a range. `by_net` means that the work uses a net, so a GPU may speed it up."""
         on_gpu = by_net and any(member.gpus for member in self.state.members.values())
         low_s = seconds / (GPU_FASTER if on_gpu else FASTER)
         return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))

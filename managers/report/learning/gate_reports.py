@@ -10,7 +10,8 @@ from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 
-RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}  # the same in files and in reports
+# The fields that a matchup has both in a stored result and in a report.
+RESULT_FIELDS = {"opponent", "games", "wins", "share", "low", "high", "outcome"}
 
 
 def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateReport | None:
@@ -81,7 +82,7 @@ def win_rate_thresholds(game: str, gate: tasks.GauntletOptions) -> dict[str, flo
     """Return the share of first places that a candidate must exceed, by opponent. An invalid gate has none."""
     try:
         thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
-        matchups = matchup_rules(ConfigKey.parse(game).players, thresholds)
+        rules_by_role = matchup_rules(ConfigKey.parse(game).players, thresholds)
     except RulesError:
         return {}
-    return {role.value: matchups[role].h0 for role in OpponentRole}
+    return {role.value: rules_by_role[role].h0 for role in OpponentRole}

@@ -27,10 +27,10 @@ def trace_lineage(state: ClusterState, registry: ModelRegistry, game: str, sha25
     next_digest: str | None = sha256
     while next_digest is not None and next_digest not in lineage and len(lineage) < ANCESTORS_MAX:
         net = learner.nets.get(next_digest)
-        version = registry_entries.get(next_digest)
+        registry_entry = registry_entries.get(next_digest)
         job = None if net is None or net.job is None else state.jobs.get(net.job)
-        lineage[next_digest] = _build_ancestor(game, next_digest, version, net, job)
-        record = net if net is not None else version
+        lineage[next_digest] = _build_ancestor(game, next_digest, registry_entry, net, job)
+        record = net if net is not None else registry_entry
         next_digest = None if record is None else record.parent
     return tuple(lineage.values())
 

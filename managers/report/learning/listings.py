@@ -36,12 +36,12 @@ def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
 
 
 def rated_digests(learner: Learner) -> set[str]:
-    """Return the nets and players that have a rating on the game's scale."""
+    """Return the nets and players that have a ladder rating or, if none has, a rating on the old scale."""
     return set(learner.ladder_ratings) or {rating.sha256 for rating in learner.ratings}
 
 
 def superseded_elo(learner: Learner, sha256: str) -> float | None:
-    """Return a net's last Elo on the old scale, or None while that scale is still in use."""
+    """Return a net's last Elo from before its game was rated on the ladder. It is None until that switch."""
     if learner.elo_scale == "old":
         return None
     if (rating := learner.old_scale_rating(sha256)) is not None:
@@ -70,14 +70,14 @@ def _list_ladder_rows(learner: Learner) -> list[EloRow]:
 
 
 def _list_old_scale_rows(state: ClusterState, learner: Learner) -> list[EloRow]:
-    games = _count_games_by_agent(state, learner.game)
+    game_counts = _count_games_by_agent(state, learner.game)
     return [
         EloRow(
             sha256=rating.sha256,
             sims=rating.sims,
             elo=rating.elo,
             margin=rating.margin,
-            games=games.get(rating.sha256, 0),
+            games=game_counts.get(rating.sha256, 0),
             version=learner.net_version(rating.sha256),
             role=net_role(learner, rating.sha256),
         )
@@ -90,12 +90,12 @@ def _build_model_row(learner: Learner, sha256: str, versions: NetVersionResolver
     net = learner.nets.get(sha256)
     rating = learner.rating(sha256)
     if net is not None:
-        size = net.size_bytes if registry_entry is None else registry_entry.size_bytes
+        size_bytes = net.size_bytes if registry_entry is None else registry_entry.size_bytes
         added_at = net.at
         parent = net.parent
     else:
         assert registry_entry is not None, "a listed net is in the state or in the registry"
-        size = registry_entry.size_bytes
+        size_bytes = registry_entry.size_bytes
         added_at = registry_entry.registered_at.timestamp()
         parent = registry_entry.parent
 
@@ -110,7 +110,7 @@ def _build_model_row(learner: Learner, sha256: str, versions: NetVersionResolver
         elo=elo_at_promotion(learner, sha256) if rating is None else rating.elo,
         elo_margin=None if rating is None else rating.margin,
         at=added_at,
-        size_bytes=size,
+        size_bytes=size_bytes,
         arch=None if registry_entry is None else registry_entry.arch,
         parent=parent,
         path=None if registry_entry is None else f"versions/{sha256}.pth",
@@ -135,7 +135,7 @@ def list_champion_periods(learner: Learner, sha256: str) -> tuple[ChampionPeriod
 
 
 def _count_games_by_agent(state: ClusterState, game: str) -> Counter[str]:
-    """Count each agent's games in the gauntlets and shadow tournaments that the state keeps."""
+    """Count each agent's games in the gauntlets and canaries that the state keeps."""
     counts = Counter[str]()
     for job in state.jobs.finished.values():
         if job.game != game:

@@ -80,6 +80,7 @@ class CurveSampler:
             heuristic_share=None if share is None else round(share, 3),
         )
 
+        # At the limit, drop every second sample and halve the sampling rate.
         if len(self.samples) >= POINTS_MAX:
             self.samples = self.samples[::2]
             self._every_s *= 2

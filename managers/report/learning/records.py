@@ -25,11 +25,11 @@ class ModelRow(StateRecord):
     game: str
     version: int | None  # `generation`, or `registry_version` on a node that was upgraded from 0.1 or 0.2
     sha256: str
-    status: str  # as a candidate; "registered": it is in the registry but not in the state
+    status: str  # its status as a candidate, or "registered" if it is in the registry but not in the state
     role: str | None  # champion, current, previous, candidate or blocked: the first that fits
-    # The latest Elo with the gate's search. A champion that is no longer rated keeps its Elo at promotion.
+    # The latest Elo with the search that gauntlets use. A champion that is no longer rated keeps its Elo at promotion.
     elo: float | None
-    elo_margin: float | None  # 95 %
+    elo_margin: float | None  # half the width of the 95 % interval
     at: float  # when it was added, unix seconds
     size_bytes: int
     arch: str | None
@@ -37,7 +37,7 @@ class ModelRow(StateRecord):
     path: str | None  # relative to models/
     reason: str  # why it has its status, or why it is blocked
     reigns: tuple[ChampionPeriodRow, ...] = ()  # when it was champion, the latest last
-    generation: int | None = None  # counted along its parents, so it is the same on all nodes and for siblings
+    generation: int | None = None  # one more than its parent's, so it is the same on all nodes and for siblings
     registry_version: int | None = None  # its number in this node's ModelRegistry
     name: str = ""  # given by a user, and unique in the cluster
     note: str = ""
@@ -48,7 +48,7 @@ class ModelRow(StateRecord):
 
     @property
     def filename(self) -> str:
-        """The name for a download; it contains no text of users."""
+        """The file name for a download. It contains no text that a user has entered."""
         return f"{self.game}-v{self.version or 0}-{self.sha256[:12]}.pth"
 
 
@@ -58,11 +58,11 @@ class EloRow(StateRecord):
     sha256: str
     sims: int | None
     elo: float
-    margin: float  # 95 %
+    margin: float  # half the width of the 95 % interval
     games: int  # the games behind the rating; on the old scale, only those of the jobs that the state keeps
     version: int | None  # None unless the agent is a net
     role: str | None
-    vs_bundled: BundledNetResult | None = None  # this and the following as in ModelRow
+    vs_bundled: BundledNetResult | None = None  # this field and the following ones mean the same as in ModelRow
     elo_scale: EloScale = "old"
     elo_bound: EloBound | None = None
     old_scale_elo: float | None = None
@@ -86,7 +86,7 @@ class GateReport(StateRecord):
 
     sha256: str
     game: str
-    version: int | None  # generation along its parents
+    version: int | None  # the net's generation, one more than its parent's
     outcome: Literal["passed", "failed", "undecided"]
     reason: Line
     at: float  # when it ended, unix seconds
@@ -99,7 +99,7 @@ class NetAncestor(StateRecord):
     """A net and what it was trained on; None: not known to this node."""
 
     sha256: str
-    version: int | None  # generation along its parents
+    version: int | None  # the net's generation, one more than its parent's
     game: str
     steps: int | None
     games: int | None  # `games`, `rows` and `shards` count the replay window of its training run

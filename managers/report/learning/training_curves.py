@@ -19,7 +19,8 @@ class LossPoint(LossSample):
 class TrainingRunRow(RunSummary):
     """A finished training run."""
 
-    dollars: float | None  # spent on rented machines until its end, for all games; null: none, or unknown
+    # The total spent on rented machines for all games by the end of the run; None if nothing or unknown.
+    dollars: float | None
     curve: tuple[LossPoint, ...]
     vs_bundled: BundledNetResult | None = None
     elo_scale: EloScale = "old"  # the same for all runs of a game; nodes of 0.4.0 send none

@@ -140,8 +140,8 @@ class IncidentMonitor:
         has_quorum = not self._voters.cluster_write_problem
         members = local.state.members
         unreachable = self._reachability.unreachable
-        observer = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
-        changes = self._tracker.update(now, self._collect_problems(), observer)
+        context = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
+        changes = self._tracker.update(now, self._collect_problems(), context)
 
         for change in changes:
             self._record_incident(change)

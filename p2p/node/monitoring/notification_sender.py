@@ -1,6 +1,6 @@
 """ClusterNotificationSender: lets the nodes of a cluster send each notification once, without needing a quorum.
 
-A receiver is served by the first node of `rank_senders` that responds and has its URL. Nodes call each other only
+Each webhook is called by the first node in `rank_senders` that responds and has its URL. Nodes call each other only
 while a notification is due. The two sides of a partition each send their own view.
 """
 
@@ -67,7 +67,10 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
-        """Yield the promotions and ratings since this node started, unless an older release's leader announced them."""
+        """Yield a message for each promotion and rating since this node started.
+
+        Those that a leader of an older release has already announced are skipped.
+        """
         for game in self._board.status.games:
             champion = game.champion
             if champion is None or champion.kind == "bundled":
@@ -85,9 +88,9 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         if self.name not in senders:
             return notifier.sent_logs.logs.keys()
         peers = (peer for peer in senders if peer != self.name)
-        receivers = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
+        receivers_by_peer = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
         own_rank = senders.index(self.name)
-        return {digest for digests in receivers[:own_rank] for digest in digests}
+        return {digest for digests in receivers_by_peer[:own_rank] for digest in digests}
 
     async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
         own_logs = notifier.sent_logs
@@ -100,15 +103,16 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         except (CallError, ValidationError) as error:
             logger.debug("cannot exchange notification logs: %s", error)
             # Release 0.3.0 lacks the route, and sends by the same ranking without exchanging logs
-            is_old = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
-            if is_old and peer == rank_senders(self._node.state)[0]:
+            is_old_release = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
+            if is_old_release and peer == rank_senders(self._node.state)[0]:
                 self._announced_until = self._node.clock()
-            return own_logs.logs.keys() if is_old else ()
+            return own_logs.logs.keys() if is_old_release else ()
         notifier.merge_sent_logs(response)
         return response.logs.keys()
 
 
 def _is_routine_for_rentals(condition: Condition, state: ClusterState) -> bool:
+    """Whether a condition is normal in a cluster with guests, and so needs no notification."""
     if condition.type is ConditionType.STATE_NOT_REPLICATED:
         return len(state.members) > 1 and len(rank_senders(state)) == 1
     if condition.severity is Severity.CRITICAL or not state.is_known_guest(condition.node):

@@ -1,4 +1,4 @@
-"""PathMtuMonitor: finds the paths to peers that drop large packets, names them, and has requests use smaller ones.
+"""PathMtuMonitor: finds the paths to peers that drop large packets, reports them, and limits the packet size on them.
 
 It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself:
 its peers at the start, any node after a call to it has failed, and otherwise one address every two minutes.
@@ -20,7 +20,7 @@ from p2p.transport.tls.key_pins import unverified_tls_context
 ROUND_S = 15.0
 ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit
 FIRST_MAX = 4  # both the limit on urgent probes per round, and the number of rounds that count as the start
-ROUTINE_ROUNDS = 8  # the rounds between routine probes; one costs as many bytes as ten seconds of an idle node
+ROUTINE_ROUNDS = 8  # the rounds between routine probes; a probe sends as many bytes as an idle node does in ten seconds
 LOSSY_ROUNDS = 2  # the rounds between routine probes while a path is known to drop packets
 SHOWN_MAX = 3  # at most this many conditions are reported
 
@@ -73,7 +73,7 @@ class PathMtuMonitor:
     def conditions(self, node: str) -> tuple[Condition, ...]:
         """Return the conditions of the paths from this node, whose name is `node`."""
         names = self.members_by_address() if self._losses else {}
-        lossy = [(names.get(address, ""), address, loss) for address, loss in self._losses.items()][:SHOWN_MAX]
+        lossy_paths = [(names.get(address, ""), address, loss) for address, loss in self._losses.items()][:SHOWN_MAX]
         return tuple(
             Condition(
                 type=ConditionType.PATH_MTU_TOO_SMALL,
@@ -82,7 +82,7 @@ class PathMtuMonitor:
                 node=name,
                 subject=address,
             )
-            for name, address, loss in lossy
+            for name, address, loss in lossy_paths
         )
 
     async def probe_due_addresses(self) -> None:
@@ -116,13 +116,14 @@ class PathMtuMonitor:
 
     async def _probe(self, address: str) -> None:
         probe = await PathMtuProbe.from_address(address, self._tls)
-        drops = None if probe is None else await probe.drops_large_packets()
-        if drops is not None or self._round > FIRST_MAX:  # in the first rounds the other node may still be starting
+        drops_packets = None if probe is None else await probe.drops_large_packets()
+        # In the first rounds, a probe without a result is repeated, because the other node may still be starting.
+        if drops_packets is not None or self._round > FIRST_MAX:
             self._probed[address] = self._round
-        if probe is None or drops is None:
+        if probe is None or drops_packets is None:
             return
 
-        if not drops:
+        if not drops_packets:
             self._losses.pop(address, None)
             self._limits.pop(probe.ip, None)
         elif address not in self._losses:

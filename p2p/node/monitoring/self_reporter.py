@@ -16,7 +16,8 @@ from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.gossip.member_record import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
 from p2p.membership.liveness.heartbeat_sender import RoundTripAndSkew
 
-ROOT_CHANGE_S = 0.2  # a new manifest root travels to all members, so each member adds this much to the time between two
+# Every new manifest root is gossiped to all members, so the least time between two grows by this much per member.
+ROOT_CHANGE_S = 0.2
 
 
 class SelfReporter:
@@ -30,7 +31,7 @@ class SelfReporter:
         self._sent_root = b""
         self._sent_at = 0.0
 
-    # ---- by gossip, to all: where it is, how well it is, what it holds ----
+    # ---- by gossip, to all members: its addresses, health and files ----
 
     def build_gossip_record(self) -> NodeMetadata:
         """Build the current content of the gossip record."""
@@ -85,7 +86,7 @@ class SelfReporter:
         return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
     def wake_on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
-        """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
+        """Call `wake` when a gauntlet begins its next games, so that the leader can share out the remaining ones."""
 
         def on_report(_job: Job, report: JobMessage) -> None:
             if report.get("event") == "playing":
