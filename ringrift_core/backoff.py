@@ -1,4 +1,4 @@
-"""Exponential backoff, for all retries and penalties that grow. Callers add their own jitter."""
+"""Exponential backoff for retry delays and penalties. Callers add their own jitter."""
 
 from math import inf
 

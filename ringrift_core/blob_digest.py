@@ -21,10 +21,10 @@ class BlobRef:
     @staticmethod
     def from_bytes(content: bytes) -> "BlobRef":
         """Compute the reference of some bytes."""
-        chunks = hashlib.sha256()
+        chunks_hash = hashlib.sha256()
         for start in range(0, len(content), CHUNK_BYTES):
-            chunks.update(hashlib.sha256(content[start : start + CHUNK_BYTES]).digest())
-        return BlobRef(hashlib.sha256(content).hexdigest(), len(content), chunks.hexdigest())
+            chunks_hash.update(hashlib.sha256(content[start : start + CHUNK_BYTES]).digest())
+        return BlobRef(hashlib.sha256(content).hexdigest(), len(content), chunks_hash.hexdigest())
 
 
 def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRef, tuple[str, ...]]:
@@ -35,7 +35,7 @@ def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRe
     file_hash = hashlib.sha256()
     chunks_hash = hashlib.sha256()
     size = 0
-    chunks = []
+    chunk_digests = []
     try:
         with path.open("rb") as file:
             while chunk := file.read(chunk_bytes):
@@ -43,9 +43,9 @@ def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRe
                 file_hash.update(chunk)
                 chunks_hash.update(digest.digest())
                 size += len(chunk)
-                chunks.append(digest.hexdigest())
+                chunk_digests.append(digest.hexdigest())
     except (FileNotFoundError, IsADirectoryError) as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
-    return BlobRef(file_hash.hexdigest(), size, chunks_hash.hexdigest()), tuple(chunks)
+    return BlobRef(file_hash.hexdigest(), size, chunks_hash.hexdigest()), tuple(chunk_digests)

@@ -1,4 +1,4 @@
-"""Turns warnings about a slower way of computing into job reports, so that the job's node can raise a condition.
+"""Reports that a job has fallen back to a slower way of computing, so that its node can raise a condition.
 
 Library code only logs: `logger.warning(..., extra=ComputeFallback.COMPILE.log_extra)`.
 """
@@ -13,7 +13,7 @@ FALLBACK_EVENT = "fallback"
 
 
 class ComputeFallback(StrEnum):
-    """What a job has given up."""
+    """An optimization that a job has had to do without."""
 
     COMPILE = "Uncompiled"
     PRECISION = "FullPrecision"
@@ -33,7 +33,7 @@ class _FallbackLogHandler(logging.Handler):
         self._report = report
 
     def emit(self, record: logging.LogRecord) -> None:
-        sys.stderr.write(f"{self.format(record)}\n")  # any handler disables the default output
+        sys.stderr.write(f"{self.format(record)}\n")  # installing a handler turns off logging's default output
         if kind := getattr(record, FALLBACK_EVENT, ""):
             self._report({"event": FALLBACK_EVENT, FALLBACK_EVENT: kind, "warning": record.getMessage()})
 

@@ -28,7 +28,8 @@ ADVICE = {
     SAMPLES: f"keep it unchanged, and {NEW_GAMES}",
     CHECKPOINT: "keep it unchanged, and use the included `expert` net or train one with `ringrift loop`",
 }
-NET_KEYS = re.compile(rb"board_type|architecture_version|accumulator\.weight")  # `model_state_dict` alone is common
+# Keys specific to the original service; other programs also write `model_state_dict`.
+NET_KEYS = re.compile(rb"board_type|architecture_version|accumulator\.weight")
 
 
 def format_rejection_message(path: Path, kind: str) -> str:
@@ -69,12 +70,14 @@ def identify_original_data(path: Path) -> str | None:
 
 def is_original_game(record: Mapping[str, object]) -> bool:
     """Whether a JSON object is a game of the original service."""
+    # Our own records have the key "bd" (board type).
     return "bd" not in record and "board_type" in record and ("moves" in record or "game_id" in record)
 
 
 def is_original_checkpoint(content: bytes) -> bool:
     """Whether a file that starts with these bytes is a checkpoint of the original service."""
     start = content[:START_BYTES]
+    # A checkpoint is a ZIP archive ("PK") or a bare pickle (0x80). Ours contain the name of their format.
     if not start.startswith((b"PK", b"\x80")) or b"ringrift.checkpoint/" in start:
         return False
     return b"_versioning_metadata" in start or (b"model_state_dict" in start and NET_KEYS.search(start) is not None)

@@ -77,7 +77,7 @@ FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
 LOCK = "compiling"
 READY = "ready"  # folder with an empty file for each entry that is compiled
 CACHE_HIT_TEXT = "was there"
-EXIT_NOT_CACHED = 3  # exit code: compiled, but the disk did not keep it
+EXIT_NOT_CACHED = 3  # exit code: the kernels compiled, but could not be written to the cache
 
 Write = Callable[[str], None]
 ShouldStop = Callable[[], bool]  # called regularly during a wait; True ends the wait
@@ -195,13 +195,16 @@ def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: S
             if acquired:
                 if not is_compiled(part):
                     work()
-                return  # even if the disk has kept no kernel: then each process compiles what it uses
+                return  # even if caching has failed; each process then compiles what it uses
         time.sleep(POLL_S)
 
 
 @contextmanager
 def try_hold_compile_lock() -> Iterator[bool]:
-    """Try to take the compile lock for the block; yields whether to compile, always True if no disk supports locks."""
+    """Try to hold the compile lock during the block, and yield whether this process may compile.
+
+    If no file system supports locks, it always may.
+    """
     with ExitStack() as stack:
         yield try_compile_lock(stack)
 
@@ -235,17 +238,20 @@ def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -
 
 
 def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_stop: ShouldStop) -> bool:
-    """Compile each group in its own process; True when the disk keeps them all. InvariantError when one fails."""
+    """Compile each group in its own process, and return whether all kernels were cached.
+
+    Raises InvariantError if a process fails.
+    """
     command = [sys.executable, "-P", "-m", __spec__.name]
     count = sum(len(group) for group in groups)
 
-    # The workers share one pipe and print a line per entry. It ends when the last of them exits.
+    # The workers share one pipe and print a line per entry. The pipe closes when the last worker exits.
     reader, writer = os.pipe()
     with ExitStack() as stack:
         lines = stack.enter_context(os.fdopen(reader))
-        with os.fdopen(writer) as shared:
+        with os.fdopen(writer) as shared_pipe:
             environment = without_secrets(copy_environment())
-            start_worker = partial(subprocess.Popen, env=environment, stdout=shared)  # noqa: TID251
+            start_worker = partial(subprocess.Popen, env=environment, stdout=shared_pipe)  # noqa: TID251
             workers = [stack.enter_context(start_worker([*command, *group])) for group in groups]
         for done, line in enumerate(lines, start=1):
             if not line.endswith(f"{CACHE_HIT_TEXT}\n"):
@@ -260,7 +266,7 @@ def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_s
 
 
 def mark_finished_sets() -> None:
-    """Release the processes that wait only for a kernel set whose entries are all ready."""
+    """Mark each partial kernel set whose entries are all compiled, so that processes waiting for it can continue."""
     for part in (KernelSet.FIRST, KernelSet.REPLAY):
         ready, count = compile_progress(part)
         if ready == count and not is_compiled(part):
@@ -293,7 +299,7 @@ def prune_old_cache_folders(parent: Path) -> None:
 
 
 def compile_entries(names: Sequence[str]) -> bool:
-    """Load the named entries from the cache or compile them, printing a line for each; True when the disk keeps all."""
+    """Load or compile the named entries, printing a line for each. Return whether all are now cached."""
     problems = set()
     for name in names:
         started = time.perf_counter()

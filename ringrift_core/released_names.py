@@ -35,7 +35,7 @@ def parse_attributes(module: str) -> list[tuple[str, str, str]]:
 
 
 def resolve_name(module: str, name: str) -> object:
-    """The `__getattr__` of a module in the table."""
+    """Look up a released name at its present location. Serves as the `__getattr__` of each module in the table."""
     moved_to, names = parse_entry(module)
     if name in names:
         home, new_name = names[name]
@@ -93,7 +93,7 @@ class ReleasedNames(MetaPathFinder, Loader):
         return spec
 
     def exec_module(self, module: ModuleType) -> None:
-        """Make a stand-in forward its names."""
+        """Make the stand-in for a moved or removed module forward attribute lookups to their present locations."""
         name = module.__name__
         vars(module)["__getattr__"] = partial(resolve_name, name)
         if parse_entry(name)[0]:
@@ -104,7 +104,10 @@ FINDER = ReleasedNames()
 
 
 def install_released_names(*packages: str) -> None:
-    """Apply the table to these top-level packages. A program's own package `config` never asks for that."""
+    """Enable the released names of these top-level packages.
+
+    Each package opts in, so another program's package with the same name, such as `config`, is not affected.
+    """
     FINDER.packages.update(packages)
     if FINDER not in sys.meta_path:
         sys.meta_path.insert(0, FINDER)

@@ -52,7 +52,7 @@ def connect(target: str | Path, busy_s: float = BUSY_TIMEOUT_S) -> sqlite3.Conne
     connection = sqlite3.connect(target, uri=uri, timeout=busy_s, isolation_level=None)  # noqa: TID251 - the one place
     try:
         connection.execute("PRAGMA synchronous = FULL")
-        connection.execute("PRAGMA fullfsync = ON")  # as in `fsync_file`; only macOS has an effect
+        connection.execute("PRAGMA fullfsync = ON")  # see `fsync_file`; has an effect only on macOS
         connection.execute("PRAGMA checkpoint_fullfsync = ON")
     except BaseException:
         connection.close()
@@ -108,9 +108,9 @@ class SqliteDatabase:
         return connection
 
     def _check_app_and_version(self, connection: sqlite3.Connection) -> None:
-        (owner,) = connection.execute("PRAGMA application_id").fetchone()
+        (application_id,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
-        if owner != self._format.application_id:
+        if application_id != self._format.application_id:
             raise StorageError(f"{self.path} belongs to another program; {self._format.damage_advice}")
         if version != self._format.version:
             raise StorageError(

@@ -15,8 +15,8 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 
 COPY_BYTES = 1 << 20  # buffer size for copies
-# A large file is flushed in pieces of this size: writers that flush a few bytes, as the consensus log does before each
-# response, then wait for one piece, not for the whole file.
+# A large file is synced in pieces of this size. Other writers that sync only a few bytes, as the consensus log does
+# before each response, then wait for one piece instead of the whole file.
 FLUSHED_BYTES = 1 << 22
 TEMP_PREFIX = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {
@@ -29,7 +29,8 @@ ADVICE = {
     errno.ENOTDIR: "the path is a file, not a folder: choose another folder",
 }
 FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)  # macOS only
-NO_FULL_SYNC = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY})  # such as network disks
+# Errors from file systems without F_FULLFSYNC, such as network disks.
+NO_FULL_SYNC = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY})
 
 
 class UnreadableError(StorageError):
@@ -43,7 +44,8 @@ def is_read_error(error: BaseException | None) -> bool:
 
 def is_disk_error(error: BaseException | None) -> bool:
     """Whether an error comes from a failed read or write, and so says nothing about the content of a file."""
-    if isinstance(error, OSError):  # not any code: a seek to a wrong offset in a damaged archive gives EINVAL
+    # Only some error codes count: a seek to a wrong offset in a damaged archive gives EINVAL.
+    if isinstance(error, OSError):
         return error.errno == errno.EIO or error.errno in ADVICE
     return error is not None and (isinstance(error, UnreadableError) or is_disk_error(error.__cause__))
 
@@ -163,7 +165,10 @@ def stat_if_exists(path: Path) -> os.stat_result | None:
 
 
 def exists(path: Path) -> bool:
-    """Whether a path exists; UnreadableError if unknown. Since Python 3.14, `Path.exists` is False after any error."""
+    """Return whether a path exists, or raise UnreadableError if that cannot be determined.
+
+    Since Python 3.14, `Path.exists` returns False after any error.
+    """
     return stat_if_exists(path) is not None
 
 

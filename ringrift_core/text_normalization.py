@@ -23,5 +23,5 @@ def to_plain_characters(text: str) -> str:
 
 
 def normalize_keyword(text: str) -> str:
-    """A typed choice in the spelling of the list of choices: ` Nano` becomes `nano`."""
+    """Normalize a typed keyword for comparison with a list of choices: ` Nano` becomes `nano`."""
     return to_plain_characters(text).lower()

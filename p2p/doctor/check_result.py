@@ -1,4 +1,4 @@
-"""The results of the doctor's checks are conditions; the subject is the name of the check."""
+"""Builds the results of the doctor's checks. Each is a Condition whose subject is the name of the check."""
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 

@@ -38,18 +38,18 @@ def collect_facts(
     folder = settings.node.data_dir.absolute()
     paths = NodeFolder(folder)
     locks = paths.lock_folder, paths.log  # only a single node locks the log
-    held = any(map(node_probes.is_folder_locked, locks))
-    running, ahead_of_node_s = node_probes.probe_running_node(folder) if held else (None, None)
-    is_responding = running is not None and running.pid is not None and not running.trouble
-    if running is not None and running.pid is not None and is_responding:
+    is_in_use = any(map(node_probes.is_folder_locked, locks))
+    running_node, ahead_of_node_s = node_probes.probe_running_node(folder) if is_in_use else (None, None)
+    is_responding = running_node is not None and running_node.pid is not None and not running_node.trouble
+    if running_node is not None and running_node.pid is not None and is_responding:
         try:
-            settings = node_probes.adopt_running_node_settings(settings, folder, running.pid)
+            settings = node_probes.adopt_running_node_settings(settings, folder, running_node.pid)
         except RingriftError as error:
-            if not running.waits:  # a node that is still joining does not serve its settings
+            if not running_node.waits:  # a node that is still joining does not serve its settings
                 sources = sources.model_copy(update={"running_error": str(error)})
 
     listening = node_probes.probe_host_and_tls(settings).model_copy(update={"now": is_responding})
-    folder_facts = machine_probe.probe_folder(folder, held=held)
+    folder_facts = machine_probe.probe_folder(folder, held=is_in_use)
     return DoctorFacts(
         settings=sources,
         clock=ClockFacts(synchronised=machine_probe.is_clock_synchronised(), ahead_of_node_s=ahead_of_node_s),
@@ -61,16 +61,16 @@ def collect_facts(
         gpus=machine_probe.probe_gpus(folder),
         slurm=slurm_unavailable_reason() if settings.uses_slurm else None,
         listening=listening,
-        ports=node_probes.probe_ports(settings, None if running is None else running.pid),
+        ports=node_probes.probe_ports(settings, None if running_node is None else running_node.pid),
         tokens=node_probes.probe_tokens(settings, environment),
-        running=running,
+        running=running_node,
         folder=folder_facts,
         peers=probe_peers(
             settings.node.peers if peers is None else peers,
             now_s,
             tls=_client_tls_context(settings, listening),
             token=_load_cluster_token(settings, environment),
-            explicit=None if held or folder_facts.used else explicitly_set_values(settings),
+            explicit=None if is_in_use or folder_facts.used else explicitly_set_values(settings),
         ),
     )
 

@@ -122,7 +122,7 @@ class ListenHostAndTlsFacts(FactModel):
     """The address where a node with these settings listens, and whether its TLS files can be used."""
 
     host: str
-    now: bool = False  # a node with these settings runs, so it has the tokens that it needs
+    now: bool = False  # whether a node is running with these settings, and so has the tokens that it needs
     tls: bool = False
     tls_trouble: str = ""  # why certificate and key cannot be used
     valid_until: float | None = None  # when the first certificate of the chain expires
@@ -137,7 +137,7 @@ class RunningNodeFacts(FactModel):
     health: str = ""
     reasons: tuple[str, ...] = ()
     cluster: str = ""  # the id of its cluster
-    waits: str = ""  # what it waits for while it is in no cluster yet
+    waits: str = ""  # what the node is waiting for, if it has not joined a cluster yet
     gpus: dict[str, tuple[str, ...]] = {}  # a line per GPU, by node; other nodes only if this one leads
     gpu_conditions: tuple[str, ...] = ()
     upgrade: str = ""  # the next step of an upgrade that is not finalized
@@ -169,9 +169,9 @@ class PeerFacts(FactModel):
     health: str = ""
     ahead_s: float | None = None  # how far its clock is ahead of ours, to a second
     trouble: str = ""
-    cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
+    cluster: str = ""  # id of the cluster that the peer has joined or chosen to join; "" if unknown
     loss: MtuBlackHole | None = None  # set if the path to the peer drops large packets
-    settings_conflict: str = ""  # explicit values of a new node here that differ from those in force there
+    settings_conflict: str = ""  # how the settings of a new node on this machine differ from the peer's
     timed_out: bool = False  # whether the requests for its cluster and settings timed out
 
 

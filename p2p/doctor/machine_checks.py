@@ -7,14 +7,14 @@ from p2p.doctor import facts as probed
 from p2p.doctor.check_result import fail, ok, warn
 
 CLOCK_WARN_S = 5.0
-CLOCK_FAIL_S = 60.0  # from here on nodes refuse each other's calls
-INODES_WARN = 0.05  # share that is free
+CLOCK_FAIL_S = 60.0  # nodes reject each other's calls if their clocks differ by more than this
+INODES_WARN = 0.05  # share of the inodes that are free
 INODES_FAIL = 0.01
 SYNC_WARN_MS = 100.0  # every decision of the cluster waits for a durable write
-MEMORY_WARN = 0.10  # share that is free
+MEMORY_WARN = 0.10  # share of the memory that is free
 MEMORY_FAIL = 0.03  # below it no job is started (managers/machine/resource_monitor.py)
 FILES_WARN = 1024
-FILES_FAIL = 256  # a node's connections alone may be that many
+FILES_FAIL = 256  # a node may need this many for its connections alone
 PYTHON_MIN = (3, 11)
 PYTHON_MAX = (3, 14)
 TORCH_MIN = (2, 10)  # as in pyproject.toml: earlier versions have known flaws
@@ -32,7 +32,7 @@ def report_probe_failure(check: str, facts: probed.LibraryFacts | probed.DataFol
 
 
 def check_clock(facts: probed.ClockFacts) -> Condition:
-    """Compare the machine's clock with that of the running node; check whether a time server keeps it."""
+    """Compare this machine's clock with the running node's, and check that it follows a time server."""
     ahead = facts.ahead_of_node_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
         text = f"this machine's clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the node's"

@@ -113,7 +113,7 @@ def is_clock_synchronised() -> bool | None:
         adjtimex = ctypes.CDLL(None, use_errno=True).adjtimex
     except (OSError, AttributeError):
         return None
-    status = adjtimex(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # zeros change nothing
+    status = adjtimex(ctypes.byref((ctypes.c_uint64 * TIMEX_WORDS)()))  # a zeroed struct only reads the state
     return None if status < 0 else status != TIME_ERROR
 
 
@@ -152,9 +152,9 @@ def probe_libraries() -> LibraryFacts:
 
 def probe_folder(folder: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder in a child process. `held` says whether another process is using the folder."""
-    blank = DataFolderFacts(used=False, held=held)
+    default_facts = DataFolderFacts(used=False, held=held)
     arguments = ["folder", str(folder), "held" if held else "free"]
-    return _probe_in_subprocess(blank, arguments) if folder.exists() else blank
+    return _probe_in_subprocess(default_facts, arguments) if folder.exists() else default_facts
 
 
 def _probe_in_subprocess(blank: F, arguments: list[str]) -> F:

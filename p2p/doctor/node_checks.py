@@ -54,9 +54,9 @@ def check_port(facts: PortFacts) -> Condition:
     if facts.state == "ours":
         return ok(name, "in use by this node")
     if facts.state == "taken":
-        who = f" ({facts.by})" if facts.by else ""
+        owner_note = f" ({facts.by})" if facts.by else ""
         advice = f"find the process with: ss -ltnp sport = :{facts.port}; or choose another {flag}"
-        return report(name, f"in use by another process{who}", advice)
+        return report(name, f"in use by another process{owner_note}", advice)
     if facts.state == "forbidden":
         return report(name, "this user is not allowed to listen on it", f"use a {flag} of 1024 or higher")
     if facts.state == "elsewhere":
@@ -196,8 +196,8 @@ def check_peer(facts: PeerFacts) -> Condition:
     ahead = facts.ahead_s
     if ahead is not None and abs(ahead) >= CLOCK_WARN_S:
         text = f"its clock is {abs(ahead):.0f} s {'ahead' if ahead > 0 else 'behind'}"
-        level = fail if abs(ahead) >= CLOCK_FAIL_S else warn
-        return level(name, text, "synchronize both clocks with a time server (chrony, systemd-timesyncd)")
+        report = fail if abs(ahead) >= CLOCK_FAIL_S else warn
+        return report(name, text, "synchronize both clocks with a time server (chrony, systemd-timesyncd)")
     if facts.health == "failing":
         return warn(name, "responds, but is failing", "see its logs/coordination.log")
     if facts.timed_out:

@@ -24,7 +24,7 @@ RESPONSE_S = 10.0
 SILENT = f"no answer in {RESPONSE_S:g} s"
 LIMITS = aiohttp.ClientTimeout(total=RESPONSE_S, sock_connect=5.0)
 RESPONSE_BYTES_MAX = 64 << 10
-HALF_SECOND = 0.5  # the Date header has whole seconds
+HALF_SECOND = 0.5  # the Date header is truncated to whole seconds, so this is its mean error
 
 
 def probe_peers(
@@ -57,12 +57,13 @@ async def _probe_concurrently(
     async def probe_peer(http: HttpClient, address: str) -> PeerFacts:
         async with slots:
             facts = await probe_peer_health(http, address, now_s)
+            # Check for an MTU black hole: a path that passes small packets but drops large ones.
             if facts.health or facts.trouble == SILENT:
                 probe = await PathMtuProbe.from_address(address, tls)
                 if probe is not None and await probe.drops_large_packets():
-                    loss = await probe.measure_mtu()
-                    if loss:
-                        return facts.model_copy(update={"loss": loss})
+                    black_hole = await probe.measure_mtu()
+                    if black_hole:
+                        return facts.model_copy(update={"loss": black_hole})
             if not facts.health:
                 return facts
 
@@ -102,14 +103,14 @@ async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], 
         return facts.model_copy(update={"connects": True, "trouble": message})
 
     health = _parse_health_status(content)
-    invalid = f"/health returned status {response.status}, but not a valid RingRift response"
-    problem = "" if health else _parse_error_message(content) or invalid
+    invalid_response_text = f"/health returned status {response.status}, but not a valid RingRift response"
+    problem = "" if health else _parse_error_message(content) or invalid_response_text
     ahead = _clock_offset_s(date, round_trip_midpoint)
     return facts.model_copy(update={"connects": True, "health": health, "ahead_s": ahead, "trouble": problem})
 
 
 async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) -> str:
-    """Fetch the id of a node's cluster, or of the one that it has adopted; "" if it does not say."""
+    """Fetch the id of the cluster that a node has joined or chosen to join. Return "" if it is unavailable."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         async with await http.send_streaming("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as reply:

@@ -63,15 +63,15 @@ class LoggedChildProcess:
             start_new_session=True,
         )
         self.pid = process.pid
-        writing = asyncio.create_task(self._copy_output_to_log(process), name=f"log of process {process.pid}")
+        log_task = asyncio.create_task(self._copy_output_to_log(process), name=f"log of process {process.pid}")
         try:
             started()
             return await process.wait()
         finally:
             await self._terminate(process)
             self.pid = None
-            await asyncio.wait({writing}, timeout=PIPE_S)  # descendants may keep the pipe open
-            writing.cancel()
+            await asyncio.wait({log_task}, timeout=PIPE_S)  # descendants may keep the pipe open
+            log_task.cancel()
 
     @property
     def last_output_line(self) -> str:

@@ -18,7 +18,8 @@ TOKEN_NAME = "cluster.token"  # noqa: S105 - the name of the file
 CERT_NAME = "cluster.pem"
 KEY_NAME = "cluster.key"
 LOG_NAME = "node.log"
-PER_NODE_SETTINGS = (  # settings that the plan sets for each node, with the option to use instead; "": there is none
+# Settings that the plan sets for each node, each with the option to use instead of `--set` ("" if there is none).
+PER_NODE_SETTINGS = (
     ("node.node_id", ""),
     ("node.peers", "--nodes"),
     ("node.host", ""),
@@ -79,7 +80,7 @@ class SharedNodeOptions:
     profile: str | None = None
     config: Path | None = None
     games: tuple[str, ...] | None = None
-    assignments: Mapping[str, str] | None = None  # by path: the text of the value
+    assignments: Mapping[str, str] | None = None  # the unparsed values of `--set`, by setting path
 
 
 def plan_nodes(

@@ -40,7 +40,7 @@ KERNELS_MODULE = "ringrift_core.kernel_cache"
 KERNELS_GRACE_S = 1.0  # the compiler can be killed without loss
 KILL_S = 10.0  # time for killed processes to disappear
 POLL_TIMEOUT_S = 2 * TIMEOUT_S
-NOT_REACHED = 1  # exit code
+NOT_REACHED = 1  # exit code if the goal was not reached, or all nodes have failed
 STATE_LABELS = {  # values of `process` in the JSON output, which programs read
     ServiceState.WAITING: "starting",
     ServiceState.BACKOFF: "starts again",
@@ -76,10 +76,10 @@ class LocalClusterSpec:
     drain_s: float  # time that a node may take to stop
     minutes: float | None = None
     until_champion: bool = False
-    stays: bool = False  # once that goal is reached, the cluster continues until a signal, without a time limit
+    stays: bool = False  # keep running after that goal is reached, until a signal arrives
     kernels_log: Path | None = None  # log of the compiler; None: the kernels are compiled already
     trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
-    # If False, `games` is only the default, and the cluster may have others from an earlier start.
+    # Whether `games` was chosen explicitly. If not, the cluster may train other games from an earlier start.
     names_games: bool = True
 
 
@@ -127,7 +127,7 @@ class LocalCluster:
         rng = np.random.default_rng()
         async with Supervisor(services, rng, on_change=self._report_node_failures) as self._supervisor:
             await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
-            if self._rating_wait is not None:  # a missing rating is not a failure
+            if self._rating_wait is not None:  # the champions are installed, which counts even without a rating
                 self._reached.set()
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
                 self._announce_champions()
@@ -183,8 +183,8 @@ class LocalCluster:
             code = await child.run(lambda: None)
         finally:
             poller.clear_status("not running")
-        last = f": {child.last_output_line}" if child.last_output_line else ""
-        raise ProcessExitedError(f"ended with {describe_exit_code(code)}{last} ({plan.log_path})")
+        output_note = f": {child.last_output_line}" if child.last_output_line else ""
+        raise ProcessExitedError(f"ended with {describe_exit_code(code)}{output_note} ({plan.log_path})")
 
     async def _poll_node_status(self, plan: NodeLaunchPlan, beat: Beat) -> None:
         poller = self._pollers[plan.name]
@@ -216,6 +216,7 @@ class LocalCluster:
     # ---- stopping ----
 
     def _check_goal(self, snapshot: LocalClusterSnapshot) -> None:
+        """Mark the goal as reached once every node has the champions and the wait for their ratings is over."""
         status = snapshot.leader_status
         if status is None or any(describe_missing_champions(snapshot)):
             return
@@ -269,7 +270,7 @@ class LocalCluster:
         )
 
     def _report_node_failures(self, status: ServiceStatus) -> None:
-        """Show messages about nodes that died or were given up on; stop the cluster when all were."""
+        """Report nodes that have died or exhausted their restarts. Stop the cluster when all have exhausted them."""
         if status.name not in self._children:
             if status.state in {ServiceState.FAILED, ServiceState.BACKOFF}:
                 self._display.show_message(f"{status.name}: {status.last_error}")

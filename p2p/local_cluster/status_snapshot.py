@@ -41,9 +41,9 @@ class LocalClusterSnapshot:
     games: tuple[str, ...]  # configurations that are trained
     uptime_s: float
     goal: str = ""  # what the cluster runs until; "": no goal
-    ready: str = ""  # once the goal is reached and the cluster continues: where to play its champion
+    ready: str = ""  # where to play the champion, if the cluster keeps running after reaching its goal
     kernels: str = ""  # a note while the compiler runs
-    has_started: bool = False  # an earlier snapshot was past `is_starting`
+    has_started: bool = False  # whether an earlier snapshot has already seen the end of start-up
 
     @property
     def is_starting(self) -> bool:
@@ -53,7 +53,7 @@ class LocalClusterSnapshot:
 
     @property
     def leader_status(self) -> NodeStatus | None:
-        """The status of the leader, or without one of any node that responds; None if none does."""
+        """The leader's status or, if there is no leader, that of any node that responds; None if none does."""
         statuses = [node.status for node in self.nodes if node.status is not None]
         return max(statuses, key=lambda status: (status.role == "leader", status.epoch), default=None)
 
@@ -85,7 +85,10 @@ class LocalClusterSnapshot:
         return sum(rates) / 3600 if rates else None
 
     def games_per_h(self, node: LocalNodeSnapshot) -> float | None:
-        """Selfplay games per hour of a node; None if not measured yet. Only the other nodes' statuses list a node."""
+        """Return a node's selfplay games per hour, or None if that has not been measured yet.
+
+        The rate comes from another node's status, because a node does not list itself among its peers.
+        """
         if len(self.nodes) == 1:
             return None if self.games_per_s is None else 3600 * self.games_per_s
         statuses = (self.leader_status, *(peer.status for peer in self.nodes))

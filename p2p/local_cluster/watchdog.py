@@ -23,7 +23,7 @@ from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096
 PAUSE_MAX_S = 60.0  # longest pause before a restart; pauses begin at one second and double
-SETTLED_S = 600.0  # a node that has run for this long is restarted without a longer pause
+SETTLED_S = 600.0  # after a node has run for this long, the restart backoff is reset
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,22 +83,22 @@ class WatchedNodeProcess:
             process = await asyncio.create_subprocess_exec(  # noqa: TID251 - a node needs its secrets
                 *self._command, env=self._environment, stdin=asyncio.subprocess.PIPE, start_new_session=True
             )
-            ended = asyncio.create_task(process.wait())
-            silent = asyncio.create_task(self._wait_for_missed_pings(reports))
-            stopping = asyncio.create_task(stop.requested.wait())
+            exit_task = asyncio.create_task(process.wait())
+            silence_task = asyncio.create_task(self._wait_for_missed_pings(reports))
+            stop_task = asyncio.create_task(stop.requested.wait())
             try:
-                await asyncio.wait((ended, silent, stopping), return_when=asyncio.FIRST_COMPLETED)
-                if stopping.done() and not ended.done():
+                await asyncio.wait((exit_task, silence_task, stop_task), return_when=asyncio.FIRST_COMPLETED)
+                if stop_task.done() and not exit_task.done():
                     await self._terminate(process, stop)
-                elif not ended.done():
-                    silent_s = silent.result()
+                elif not exit_task.done():
+                    silent_s = silence_task.result()
                     display.show_message(f"the node has not reported for {silent_s:g} s: it is hung and will be killed")
             finally:
-                for task in (silent, stopping):
+                for task in (silence_task, stop_task):
                     task.cancel()
                 if process.returncode is None:
                     await asyncio.to_thread(kill_process_tree, process.pid)
-                code = await ended
+                code = await exit_task
         return code
 
     async def _wait_for_missed_pings(self, reports: socket.socket) -> float:

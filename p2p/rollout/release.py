@@ -46,7 +46,7 @@ class ReleaseArchive:
 
     @property
     def id(self) -> str:
-        """Names the release on the machines."""
+        """A short digest that identifies the release on the machines."""
         return hashlib.sha256(self.archive + (self.programs or "").encode()).hexdigest()[:12]
 
 
@@ -70,16 +70,19 @@ class SshRolloutTarget:
             await run_as_root(self.host, UNPACK.format(folder=folder), self.release.archive)
         output = await self._run_release_script("install", limit_s=INSTALL_S)
         for line in output.splitlines():
-            if line.startswith("warning: "):  # of the installer, such as about a GPU that PyTorch cannot use
+            if line.startswith("warning: "):  # the installer's warnings, such as about an unusable GPU
                 logger.warning("%s: %s", self.name, line)
         return "no node yet" in output
 
     async def query_leader(self) -> str:
-        """The name of the leader, as the node there knows it; "" if none runs."""
+        """Return the leader's name according to this machine's node, or "" if no node is running."""
         return await self._run_release_script("leader")
 
     async def start_release(self, coordinator: str) -> None:
-        """Run the release, and wait until its node is healthy; a new one joins at `coordinator` or founds a cluster."""
+        """Start the release, and wait until the node is healthy.
+
+        A new node joins the cluster at the address `coordinator`, or founds a cluster if that is empty.
+        """
         await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
     async def roll_back(self) -> None:
@@ -87,7 +90,7 @@ class SshRolloutTarget:
         await self._run_release_script("back", limit_s=START_S)
 
     async def _run_release_script(self, *args: str, limit_s: int = 60) -> str:
-        values = {**self.secrets, "RINGRIFT_PROGRAMS": self.release.programs or f"{RELEASES}/{self.release.id}"}
-        lines = [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
+        variables = {**self.secrets, "RINGRIFT_PROGRAMS": self.release.programs or f"{RELEASES}/{self.release.id}"}
+        lines = [f"export {name}={shlex.quote(value)}" for name, value in variables.items()]
         script = shlex.join(["sh", f"{RELEASES}/{self.release.id}/source/deploy/release.sh", *args])
         return await run_as_root(self.host, "sh -s", "\n".join([*lines, script, ""]).encode(), limit_s)

@@ -39,9 +39,10 @@ Done = TypeVar("Done")
 
 
 async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str], str], group: int, show: Show) -> bool:
-    """Roll out the release to all machines, in groups of `group` after the first; False if a fault stopped it.
+    """Roll out the release to all machines. Return False if a failure has stopped the rollout.
 
-    `address_of` gives the address at which other nodes reach a machine, by its name.
+    After the first machine, `group` machines restart at a time. `address_of` maps a machine's name to the address at
+    which other nodes reach it.
     """
     show(f"installing on {len(machines)} machines, alongside the running release")
     is_new, faults = await _run_on_machines(machines, lambda machine: machine.install())
@@ -50,12 +51,13 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
         return False
 
     # New machines join through an existing node. Without one, the first machine founds the cluster.
-    old = [machine for machine in machines if not is_new[machine.name]]
-    leader = await old[0].query_leader() if old else ""
-    coordinator = address_of(old[0].name) if old else ""
+    existing_machines = [machine for machine in machines if not is_new[machine.name]]
+    leader = await existing_machines[0].query_leader() if existing_machines else ""
+    coordinator = address_of(existing_machines[0].name) if existing_machines else ""
     started: list[RolloutTarget] = []
-    new = [machine for machine in machines if is_new[machine.name]]
-    for batch in plan_restart_batches([*old, *new], leader, group):
+    new_machines = [machine for machine in machines if is_new[machine.name]]
+
+    for batch in plan_restart_batches([*existing_machines, *new_machines], leader, group):
         show(f"starting it on {', '.join(machine.name for machine in batch)}")
         started += batch
         _, faults = await _run_on_machines(batch, partial(_start_release, coordinator=coordinator))
@@ -77,7 +79,7 @@ async def roll_back_all(machines: Sequence[RolloutTarget], show: Show) -> bool:
 
 
 def plan_restart_batches(machines: Sequence[RolloutTarget], leader: str, group: int) -> list[Sequence[RolloutTarget]]:
-    """The machines in the order in which they are restarted: one, groups, and the leader alone at the end."""
+    """Split the machines into restart batches: one machine alone, then groups of `group`, and the leader last."""
     others = [machine for machine in machines if machine.name != leader]
     groups = [others[start : start + group] for start in range(1, len(others), group)]
     leaders = [machine for machine in machines if machine.name == leader]

@@ -26,14 +26,15 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
     Others on the machine can read the command, but not the input. It is killed there after `limit_s`, because closing
     the connection does not stop it.
     """
-    is_locked = _has_passphrase(host)
-    if is_locked and "SSH_AUTH_SOCK" not in copy_environment():
+    is_key_encrypted = _has_passphrase(host)
+    if is_key_encrypted and "SSH_AUTH_SOCK" not in copy_environment():
         raise SshCommandError(f"{host.name}: {_passphrase_advice(host)}")
 
     options = {
         "port": host.ssh_port,
         "username": host.ssh_user,
-        "client_keys": None if host.key_file is None or is_locked else [host.key_file],  # None: the agent's too
+        # With None, asyncssh also tries the keys of the SSH agent.
+        "client_keys": None if host.key_file is None or is_key_encrypted else [host.key_file],
     }
     root_command = AS_ROOT.format(grace=GRACE_S, limit=limit_s, command=shlex.quote(command))
     try:

@@ -31,8 +31,8 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
         names = (game,) if game else defaults
         matches = [match for name in names for match in ci.built_in_match_specs(ConfigKey.parse(name), level)]
 
-    with progress_display() as line:
-        report = ci.run_gate(matches, level, seed, agent, line.show)
+    with progress_display() as progress_line:
+        report = ci.run_gate(matches, level, seed, agent, progress_line.show)
     if output is not None:
         write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
         fsync_folder(output.parent)

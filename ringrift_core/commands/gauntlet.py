@@ -52,16 +52,16 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     champion = agent(arguments.champion) if arguments.champion else None
     opponents = gauntlet_opponents(key, champion, [agent(text) for text in arguments.anchors])
 
-    with progress_display() as line:
+    with progress_display() as progress_line:
         try:
             result = runner.run(
                 candidate,
                 opponents,
                 datetime.now(UTC),
-                lambda progress: line.show(format_progress(arguments.candidate, progress)),
+                lambda progress: progress_line.show(format_progress(arguments.candidate, progress)),
             )
         except KeyboardInterrupt:
-            line.print_warning("stopped without a result; finished matches are saved")
+            progress_line.print_warning("stopped without a result; finished matches are saved")
             return SIGNAL_EXIT_BASE + signal.SIGINT
     path = runner.save_result(result)
     print(result.model_dump_json() if as_json else f"{format_result_table(result)}\n{path}")
@@ -94,11 +94,12 @@ def format_progress(candidate: str, progress: MatchupProgress) -> str:
 def format_result_table(result: GauntletResult) -> str:
     """Format the result as one line per matchup, followed by the verdict."""
     lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", TABLE_HEADER]
-    for row in result.rows:
-        low, high = Sprt(row.h0, row.h1, row.alpha, row.beta).bounds
+    for matchup in result.rows:
+        low, high = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).bounds
         lines.append(
-            f"{row.opponent:10} {row.agent.name[:28]:28} {row.games:5} {row.wins:5} {row.share:6.1%}  "
-            f"{f'{row.low:.1%}-{row.high:.1%}':14} {row.h0:6.1%} {row.h1:6.1%} {row.llr:6.2f}  "
-            f"{f'{low:.2f} .. {high:.2f}':14} {row.outcome}"
+            f"{matchup.opponent:10} {matchup.agent.name[:28]:28} {matchup.games:5} {matchup.wins:5} "
+            f"{matchup.share:6.1%}  "
+            f"{f'{matchup.low:.1%}-{matchup.high:.1%}':14} {matchup.h0:6.1%} {matchup.h1:6.1%} {matchup.llr:6.2f}  "
+            f"{f'{low:.2f} .. {high:.2f}':14} {matchup.outcome}"
         )
     return "\n".join([*lines, f"{result.verdict}: {result.reason}"])

@@ -24,7 +24,7 @@ UNDO = "undo"
 RESIGN = "resign"
 SEAT_STYLES = {seat: f"bold {style.fill}" for seat, style in SEAT_COLOURS.items()}
 LISTED_PLIES_MAX = 40  # longest list of legal plies that is printed
-MENU_MAX = 12  # the legal plies are listed unasked if there are at most this many
+MENU_MAX = 12  # with at most this many legal plies, the menu is shown automatically
 HELP = """\
 Type a number from the list, a move in notation, or just some of its cells:
   0,0 2      place 2 rings on 0,0
@@ -85,6 +85,7 @@ class HumanPlayer:
         return None if normalize_keyword(line) in {"quit", "exit", "q"} else line
 
     def _match_input_to_plies(self, line: str, plies: Sequence[str]) -> list[str]:
+        """Return the legal plies that the input may mean: by exact notation, menu number or abbreviation."""
         text = normalise_ply(line)
         if text in plies:
             return [text]

@@ -191,7 +191,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
 def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[DecisionDetails]]:
     """Replay a game of a shard. Return the finished game, the plies before its first choice, and its choices."""
     samples = shard.samples(number, number + 1)
-    sample_at = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
+    sample_by_choice = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
     offsets = shard.replayer().choice_offsets
     choice_range = slice(offsets[number], offsets[number + 1])
     header = shard.manifest.header
@@ -210,10 +210,11 @@ def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[
         game.decide(action)
         game.advance()
 
+        # Only choices that became training samples have a policy target.
         targets = []
-        if choice in sample_at:
-            offset = samples.legal.offsets[sample_at[choice]]
-            ids = samples.legal[sample_at[choice]]
+        if choice in sample_by_choice:
+            offset = samples.legal.offsets[sample_by_choice[choice]]
+            ids = samples.legal[sample_by_choice[choice]]
             policy = samples.policy[offset : offset + len(ids)]
             best = np.argsort(-policy, kind="stable")[:BEST_SHOWN]
             targets = [(int(ids[i]), round(float(policy[i]), 4)) for i in best]

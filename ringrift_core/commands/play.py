@@ -92,7 +92,7 @@ class TerminalGame:
         self._print_outcome()
 
     def _play_forced_plies(self) -> None:
-        """Play the forced plies; those that change nothing share a line."""
+        """Play and print the forced plies. Those that only pass are printed together on one line."""
         game = self.game
         passes = []
         while len(game.legal_decisions()) == 1:
@@ -162,5 +162,6 @@ def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | No
 
 def parse_agent_names(text: str) -> list[str]:
     """Split a list of players at commas or spaces, and normalize each name."""
+    # Remove spaces around colons, including full-width ones, so that `expert : 64` stays one name.
     joined = re.sub(r"\s*([:\uff1a])\s*", r"\1", text)
     return [normalize_player_name(name) for name in re.split(r"[,\s]+", joined) if name]

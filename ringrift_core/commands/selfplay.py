@@ -1,6 +1,6 @@
 """`ringrift selfplay`: plays games on all cores, with one single-threaded process per core and one joint report.
 
-Nets compute on the GPUs, if there are any: each process uses one of them, in turn.
+If the machine has GPUs, the nets run on them, and the processes are assigned to them round-robin.
 """
 
 import json
@@ -97,11 +97,11 @@ def run_selfplay_command(
 
     workers = WorkerProcesses(split_among_processes(spec, processes or default_processes), gpus=gpus)
     totals = WorkerReportAggregator()
-    with progress_display() as line:
+    with progress_display() as progress_line:
 
         def show(number: int, report: dict[str, Any]) -> None:
             totals.record_report(number, report)
-            line.show(format_progress(totals.combined_report(), spec))
+            progress_line.show(format_progress(totals.combined_report(), spec))
 
         workers.run(show)
 

@@ -15,21 +15,25 @@ SNAPSHOT = "shard-snapshot"  # subfolder of the run's folder that holds the link
 
 @contextmanager
 def hardlink_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], None]) -> Iterator[tuple[Path, ...]]:
-    """Hard-link shards into a run's folder, and yield the folders to read. They stay while the run can be resumed."""
+    """Hard-link shards into a run's folder, and yield the folders to read them from.
+
+    The links are kept for as long as the run can be resumed.
+    """
     snapshot = run / SNAPSHOT
     make_folder(snapshot)
     try:
-        if (run / WINDOW_FILE).exists():
+        if (run / WINDOW_FILE).exists():  # a resumed run has already chosen its shards
             yield (snapshot, *folders)
             return
         if any(folder.stat().st_dev != snapshot.stat().st_dev for folder in folders):
             notify(f"note: copying the node's games to {snapshot}; an --out on the same disk needs no copy")
         for folder in folders:
-            for arrays in list_shard_paths(folder):
-                if _link_or_copy(arrays, snapshot):
-                    _link_or_copy(arrays.with_suffix(MANIFEST_SUFFIX), snapshot)
+            for shard_path in list_shard_paths(folder):
+                if _link_or_copy(shard_path, snapshot):
+                    _link_or_copy(shard_path.with_suffix(MANIFEST_SUFFIX), snapshot)
         yield (snapshot,)
     finally:
+        # The run has finished, or never started.
         if (run / CANDIDATE_FILE).exists() or not (run / WINDOW_FILE).exists():
             shutil.rmtree(snapshot)
 

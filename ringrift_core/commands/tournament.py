@@ -33,11 +33,11 @@ class TournamentArguments:
     seed: int
     baselines: bool  # whether random and heuristic play too
     nets: tuple[str, ...] = ()  # files of nets that play too
-    needs_format_1: bool = False  # the matches go to a node that may return to release 0.3.0
+    needs_format_1: bool = False  # the matches must stay readable if their node is rolled back to release 0.3.0
 
 
 def run_tournament_command(arguments: TournamentArguments, out: Path, report: Callable[[str], None]) -> None:
-    """Play the games that the folder lacks; StorageError or RulesError says what is wrong."""
+    """Play the tournament's games that are not yet stored in `out`. Raises StorageError or RulesError on failure."""
     key = ConfigKey.parse(arguments.game)
     names = [*(parse_agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
     search = 1 if arguments.needs_format_1 else NEWEST_SEARCH
@@ -71,10 +71,10 @@ def _disambiguate_names(entrants: dict[str, Agent], typed_names: dict[str, str])
     """
     counts = Counter(agent.identity.name for agent in entrants.values())
     agents = dict(entrants)
-    for key, agent in entrants.items():
+    for agent_id, agent in entrants.items():
         if counts[agent.identity.name] > 1:
-            name = replace_unprintable(typed_names[key])[-leaderboard.NAME_COLUMNS_MAX :]
-            agents[key] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
+            name = replace_unprintable(typed_names[agent_id])[-leaderboard.NAME_COLUMNS_MAX :]
+            agents[agent_id] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
     return list(agents.values())
 
 

@@ -26,15 +26,15 @@ SPEC_FIELDS = {name: name for name in _SAME_NAMES} | {"batch_size": "batch", "em
 
 def run_train_command(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
     """Run the command; returns its exit code."""
-    previous = read_run_settings(options["out"] / RUN_FILE)
+    previous_settings = read_run_settings(options["out"] / RUN_FILE)
     if seed is None:
-        seed = previous.get("seed", secrets.randbits(SEED_BITS))
+        seed = previous_settings.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": expand_shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec counts all processes' threads
 
     # A resumed run keeps the values that the command does not set, even if the defaults have changed.
-    unset = previous.keys() - options
-    inherited = {name: previous[name] for name in ("ema", *Hyperparameters.model_fields) if name in unset}
+    unset = previous_settings.keys() - options
+    inherited = {name: previous_settings[name] for name in ("ema", *Hyperparameters.model_fields) if name in unset}
     try:
         spec = TrainingSpec(**options, **inherited, seed=seed)
     except ValidationError as error:
@@ -44,14 +44,14 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
 
     workers = WorkerProcesses([spec], JOB_ARGUMENTS if processes == 1 else [*JOB_ARGUMENTS, f"--processes={processes}"])
     reports: dict[str, dict[str, Any]] = {}
-    with progress_display() as line:
+    with progress_display() as progress_line:
 
         def show(_number: int, report: dict[str, Any]) -> None:
             reports[report["event"]] = report
             if report["event"] == "window":
                 for refused in report["refused"]:
-                    line.print_warning(f"left out {refused['file']}: {refused['reason']}")
-            line.show(format_progress(spec, reports))
+                    progress_line.print_warning(f"left out {refused['file']}: {refused['reason']}")
+            progress_line.show(format_progress(spec, reports))
 
         workers.run(show)
 

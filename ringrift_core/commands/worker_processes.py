@@ -92,7 +92,8 @@ class WorkerProcesses:
         }
         if self.signal:
             failed = [number for number in failed if number not in stopped]
-        if failed:  # those that were stopped because another one had failed are not the cause
+        # Blame a worker that failed by itself, rather than one that was stopped as a result.
+        if failed:
             cause = min(failed, key=lambda number: (number in stopped, number))
             prefix = f"worker {cause}: " if len(self._processes) > 1 else ""
             raise WorkerError(

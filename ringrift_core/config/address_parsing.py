@@ -39,12 +39,12 @@ def parse_address(text: str, default_port: int | None = None) -> str:
     netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
     is_ipv6 = netloc.startswith("[") or netloc.count(":") > 1
     host, port = _split_ipv6_port(netloc) if is_ipv6 else _split_host_port(netloc)
-    number = str(default_port) if port is None and default_port is not None else port
-    if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
+    port_text = str(default_port) if port is None and default_port is not None else port
+    if not (host and port_text is not None and PORT_TEXT.fullmatch(port_text) and int(port_text) <= PORT_MAX):
         raise ValueError(
             f"{format_for_message(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}"
         )
-    return f"[{parse_host(host)}]:{number}" if ":" in host else f"{parse_host(host)}:{number}"
+    return f"[{parse_host(host)}]:{port_text}" if ":" in host else f"{parse_host(host)}:{port_text}"
 
 
 def parse_public_url(text: str) -> str:
@@ -72,7 +72,7 @@ def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
     """
     peers: dict[str, None] = {}
     for text in texts:
-        _reject_userinfo(text)  # before the text is split, perhaps at a comma in a password
+        _reject_userinfo(text)  # before splitting, since a password may contain a comma
         peers |= dict.fromkeys(parse_address(part, NODE_PORT) for part in split_list(text))
     return tuple(peers)
 
@@ -170,6 +170,7 @@ def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
             advice = f"put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
             raise ValueError(f"{format_for_message(netloc)} is not an address; {advice}")
         return host, suffix[1:] if suffix else None
+    # Without brackets, the part after the last colon may be a port or the last group of the address.
 
     front, _, last = netloc.rpartition(":")
     has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None

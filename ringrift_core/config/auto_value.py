@@ -36,7 +36,7 @@ class AutoNumber(str):
     number: int | float
 
     def __new__(cls, number: float) -> Self:
-        """The value for a setting with this nominal number."""
+        """Create an "auto" that counts as `number` in arithmetic."""
         value = super().__new__(cls, AUTO)
         value.number = number
         return value
@@ -58,6 +58,11 @@ class AutoNumber(str):
 
 
 def _make_operator(operation: Callable[..., Any], *, is_reflected: bool = False) -> Callable[..., Any]:
+    """Build an AutoNumber method that applies `operation` to the number, or to "auto" if an operand is a string.
+
+    Multiplication always uses the number, so that it can repeat a string.
+    """
+
     def method(self: AutoNumber, *others: object) -> object:
         operands = [other.number if isinstance(other, AutoNumber) else other for other in others]
         has_text = any(isinstance(operand, str) for operand in operands)

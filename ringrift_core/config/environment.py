@@ -62,7 +62,7 @@ def raise_collected_errors(errors: list[str]) -> None:
 class EnvValueType:
     """A type of values for variables."""
 
-    description: str  # allowed values in words, to follow "use ..."
+    description: str  # the allowed values in words; completes "use ..." in error messages
     parse: Callable[[str], Value]  # parses a string; ValueError when it is invalid
 
 
@@ -348,8 +348,12 @@ def url_conflict_warnings(environment: Mapping[str, str]) -> list[str]:
     """Warnings about variables that name another node than the one that clients contact."""
     cleaned_urls = {name: clean_env_value(environment.get(name, "")).rstrip("/") for name in URL_VARIABLES}
     urls = {name: url for name, url in cleaned_urls.items() if url}
-    winner = next(iter(urls), "")
-    return [f"{name} is ignored, because {winner} has another URL" for name, url in urls.items() if url != urls[winner]]
+    effective_name = next(iter(urls), "")
+    return [
+        f"{name} is ignored, because {effective_name} has another URL"
+        for name, url in urls.items()
+        if url != urls[effective_name]
+    ]
 
 
 def environment_warnings(environment: Mapping[str, str]) -> list[str]:
@@ -368,7 +372,7 @@ def environment_warnings(environment: Mapping[str, str]) -> list[str]:
 
 
 def cache_dir() -> Path:
-    """The folder for files that can be rebuilt at any time; for a user without a home, that of `fallback_cache_dir`."""
+    """Return the folder for files that can be rebuilt. A user without a home folder gets `fallback_cache_dir`."""
     explicit_folder = os.environ.get("RINGRIFT_CACHE_DIR")
     xdg_cache = os.environ.get("XDG_CACHE_HOME")
     try:

@@ -18,11 +18,13 @@ Schema = Mapping[str, Any]
 
 SCALAR_CHARS_MAX = 100  # longer text is neither a choice nor a number
 NUMBER = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[-+]?[0-9]+)?")
-THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # either thousands or decimals
+THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2}(\.[0-9]{3})+")  # ambiguous: the dots may separate thousands or decimals
 BOOLEANS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
-UNITS = frozenset({"ms", "s", "seconds", "minutes", "hours", "mb", "gb"})  # last part of a rounded field's name
-# Fields whose choices are checked after validation, and are all in lower case
+# A fraction in an integer field is rounded if the field's name ends in one of these units.
+UNITS = frozenset({"ms", "s", "seconds", "minutes", "hours", "mb", "gb"})
+# Fields that name a game: spaces and dashes in their values become underscores.
 GAME_FIELDS = frozenset({"game", "model_id"})
+# Fields with lower-case choices that are checked after validation.
 LOWER_CASE_FIELDS = frozenset({"board_type", "who", "rules", "to_sha256"})
 
 
@@ -95,7 +97,7 @@ def _coerce_scalar(value: object, options: list[Schema], name: str) -> object:
         if value.is_integer():
             return int(value)
         if name.rpartition("_")[2] in UNITS and 0 < value < math.inf:
-            return max(1, round(value))  # 0 often means "off"
+            return max(1, round(value))  # never round down to 0, which often means "off"
 
     is_flag = "boolean" in types and not types & {"integer", "number"}
     return bool(value) if is_flag and isinstance(value, int | float) and value in {0, 1} else value

@@ -211,9 +211,9 @@ def _resolve_setting_keys(pairs: Iterable[tuple[str, ConfigEntry]], errors: list
 
 
 def _is_null_for_default(entry: ConfigEntry, setting: catalog.SettingInfo) -> bool:
-    """Whether a file says `null` for a setting that cannot be null, which stands for its default.
+    """Whether an entry is an explicit `null` for a setting that is not nullable. This selects the default.
 
-    A blank may be a forgotten value, so it stays an error.
+    An empty value may have been forgotten, so it remains an error.
     """
     return entry.value is None and bool(entry.written) and "null" not in setting.types and setting.default != "[]"
 
@@ -255,10 +255,10 @@ def build_settings(entries: Mapping[str, ConfigEntry]) -> Settings:
         return Settings.model_validate({"node": {}, **nest_entries(entries)})
     except ValidationError as error:
         messages: dict[tuple[int | str, ...], str] = {}
-        for detail in error.errors():  # a value has one error for each type that it may have
+        for detail in error.errors():  # pydantic reports one error for each member of a union type
             path, field = _error_setting_path(detail)
-            is_consequence = not field and any(key[0] == path for key in messages)
-            if not is_consequence:
+            is_already_reported = not field and any(key[0] == path for key in messages)
+            if not is_already_reported:
                 messages.setdefault((path, *field), _describe_error(detail, entries))
         raise ConfigError("\n".join(messages.values())) from None
 
@@ -278,7 +278,10 @@ def nest_entries(entries: Mapping[str, ConfigEntry]) -> dict[str, object]:
 
 
 def _error_setting_path(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
-    """The setting or section of an error, and for a list of records the index and the field."""
+    """Return the path of the setting or section that an error is about, and the location within it.
+
+    The location is (index, field) for a list of records, and empty otherwise.
+    """
     names = [str(name) for name in detail["loc"]]
     prefixes = (".".join(names[:end]) for end in range(len(names), -1, -1))
     path = next(prefix for prefix in prefixes if prefix in all_settings() or prefix in catalog.all_sections())

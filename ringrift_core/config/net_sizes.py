@@ -33,7 +33,7 @@ def parse_net_size(text: str) -> tuple[int, int]:
 
 
 def normalize_size(text: str) -> str:
-    """The one spelling under which a size is stored and compared: `4 X 32` is `nano`. ValueError if it is invalid."""
+    """Return the canonical spelling of a size: `4 X 32` becomes `nano`. Raises ValueError if it is invalid."""
     blocks, channels = parse_net_size(text)
     names = (name for name, shape in NAMED_SIZES.items() if shape == (blocks, channels))
     return next(names, f"{blocks}x{channels}")

@@ -6,7 +6,7 @@ from pydantic import Field
 
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
-PROOF_MACHINES = 2  # the most machines at a time until they have proven that renting works
+PROOF_MACHINES = 2  # maximum number of rented machines until the first ones have shown that renting works
 
 
 class MachineRequest(SettingsSection):

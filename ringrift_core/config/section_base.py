@@ -14,7 +14,7 @@ class SettingsSection(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True, allow_inf_nan=False, validate_default=True)
 
     def __eq__(self, other: object) -> bool:
-        """Compare values as they are written: `auto` equals its nominal number, but is a different setting."""
+        """Compare sections, treating `auto` as different from the number that it stands for in arithmetic."""
         if not isinstance(other, SettingsSection):
             return False
         return super().__eq__(other) and self._field_values() == other._field_values()

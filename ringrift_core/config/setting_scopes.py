@@ -1,7 +1,7 @@
 """Declares each setting as cluster-wide or per node, and combines a cluster's values with a node's own.
 
-A setting is cluster-wide if the leader decides by it, so that an election must not change it. Guests read the
-replicated state and every node obeys it, so secrets, paths, commands and the limits of a machine are per node.
+A setting is cluster-wide if the leader's decisions depend on it, since a new leader must use the same value. Guests can
+read the replicated state and every node obeys it, so secrets, paths, commands and machine limits are per node.
 """
 
 from collections.abc import Iterator, Mapping
@@ -68,7 +68,7 @@ KEYS_BY_SCOPE: Mapping[SettingScope, Mapping[str, str]] = {
         "log": "*",
         "notify": "*",
         "monitoring": "*",
-        # These decide where a node sends its API keys and what they pay for. The rental ledger owns the running plan.
+        # These control where a node sends its API keys and what it pays for. The active plan is in the rental ledger.
         "rental": "*",
     },
 }
@@ -116,13 +116,13 @@ def split_valid_values(values: Mapping[str, object]) -> tuple[dict[str, object],
     valid_values: dict[str, object] = {}
     while True:
         errors = dict[str, str]()
-        count = len(valid_values)
+        previous_count = len(valid_values)
         for key in sorted(values.keys() - valid_values.keys()):
             if (error := _find_validation_error({**valid_values, key: values[key]})) is None:
                 valid_values[key] = values[key]
             else:
                 errors[key] = error
-        if len(valid_values) == count:
+        if len(valid_values) == previous_count:
             return valid_values, errors
 
 
@@ -148,7 +148,10 @@ def validate_cluster_values(values: Mapping[str, object]) -> Settings:
 
 
 def _merge_by_scope(local: SectionT, cluster: SectionT, prefix: str) -> SectionT:
-    """Take each setting, and whether it is explicit, from the side that owns it."""
+    """Merge two sections: cluster-wide settings come from `cluster`, and all others from `local`.
+
+    Each setting also keeps whether it was set explicitly.
+    """
     fields = {}
     explicit = set()
     for name, local_value in local:

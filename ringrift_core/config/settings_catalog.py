@@ -25,7 +25,7 @@ class SettingInfo:
     """The description of one setting."""
 
     path: str
-    allowed: str  # allowed values in words, to follow "use ..."
+    allowed: str  # the allowed values in words; completes "use ..." in error messages
     default: str  # as written in YAML; empty when it is determined at run time, as `meaning` says
     meaning: str
     types: frozenset[str]  # JSON Schema names: integer, number, boolean, string, array, null
@@ -68,9 +68,9 @@ def get_setting(settings: Settings, path: str) -> object:
 
 def unknown_setting_error(path: str) -> ConfigError:
     """The error for a path that is not a setting; the caller adds where the path was found."""
-    top = path.split(".", maxsplit=1)[0]
-    if top in RETIRED_SECTIONS:
-        return ConfigError(f"remove {top}: {RETIRED_SECTIONS[top]}")
+    top_section = path.split(".", maxsplit=1)[0]
+    if top_section in RETIRED_SECTIONS:
+        return ConfigError(f"remove {top_section}: {RETIRED_SECTIONS[top_section]}")
     if suggestion := suggest_setting(path):
         return ConfigError(f"unknown setting {format_for_message(path)}; did you mean {suggestion}?")
     section, _, _ = path.rpartition(".")

@@ -51,8 +51,8 @@ def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
 
     Raises ConfigError if it is invalid. Current values that this release cannot use do not block a change of others.
     """
-    usable, _ = scopes.split_valid_values(current)
-    remaining = {key: value for key, value in usable.items() if key not in patch.unset}
+    valid_values, _ = scopes.split_valid_values(current)
+    remaining = {key: value for key, value in valid_values.items() if key not in patch.unset}
     try:
         normalized = cluster_values(scopes.validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
@@ -107,12 +107,12 @@ def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
 
 
 def find_differences(local: Values, in_force: Values) -> Values:
-    """The local values that differ from those in force."""
+    """Return the local values that differ from the cluster's effective values, `in_force`."""
     return {key: value for key, value in local.items() if in_force.get(key, value) != value}
 
 
 def find_overridden_values(explicit: Values, in_force: Values) -> Values:
-    """The explicit values of a node that have no effect, not even on its own jobs."""
+    """Return the explicit values of a node that the cluster overrides, even for the node's own jobs."""
     differences = find_differences(explicit, in_force)
     return {key: value for key, value in differences.items() if key not in scopes.MACHINE_OVERRIDES}
 

@@ -20,7 +20,7 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.config.section_base import DAY_S, SettingsSection
 
 MACHINES_MAX = 8  # machines per training run; all weights pass through the link of one of them
-GPU_SLOTS_MAX = 64  # jobs that share a GPU
+GPU_SLOTS_MAX = 64  # maximum number of jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
 TrustLevelName = Literal["own", "rented", "invited"]  # each level includes the machines of those before it
 SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
@@ -530,7 +530,7 @@ class NotifySettings(SettingsSection):
 
     @property
     def webhook_urls(self) -> dict[str, str]:
-        """Each distinct URL, by a name that is safe to show."""
+        """The distinct webhook URLs, keyed by setting name. Unlike the URLs, the names are safe to show."""
         urls_by_name = {"notify.url": self.url} | {f"notify.urls[{index}]": url for index, url in enumerate(self.urls)}
         receivers: dict[str, str] = {}
         for name, url in urls_by_name.items():

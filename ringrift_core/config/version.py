@@ -30,7 +30,7 @@ def read_commit(root: Path) -> str:
     try:
         commit = (root / COMMIT_FILE).read_text("ascii", "replace").strip()
         if not COMMIT.fullmatch(commit) and (root / ".git").exists():
-            # With --git-dir, git also reads the checkout of another user, as a service has to.
+            # --git-dir lets git read a checkout that another user owns, which a service needs to do.
             command = ["git", "--git-dir", str(root / ".git"), "rev-parse", "HEAD"]
             environment = {name: value for name, value in os.environ.items() if name in GIT_VARIABLES}  # noqa: TID251
             git = subprocess.run(  # noqa: S603, TID251

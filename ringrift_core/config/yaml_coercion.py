@@ -1,7 +1,8 @@
 """Normalizes setting values that are written in a different form than the schema expects.
 
-input_coercion.py accepts the unambiguous spellings; this file adds what is particular to YAML. A name that YAML reads
-as a number, and a number that people and YAML read differently, are errors with advice. The schema checks the rest.
+input_coercion.py accepts the unambiguous spellings; this file adds what is specific to YAML. It rejects, with advice,
+unquoted strings that YAML reads as another type, and ambiguous numbers such as `050` or `1,5`. The schema checks the
+rest.
 """
 
 import re

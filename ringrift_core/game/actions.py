@@ -77,6 +77,7 @@ class ActionTable:
         self._starts = list(self.first.values())
         self._ray_to: list[int] = ray_to.tolist()
         lengths = np.diff(ray_start)
+        # For each entry of the ray table, the index of the first entry of the same ray.
         self._ray_begin: list[int] = np.repeat(ray_start[:-1], lengths).tolist()
         self._rays = list(zip(ray_from.tolist(), ray_to.tolist(), strict=True))
         self._ray_number = {pair: i for i, pair in enumerate(self._rays)}

@@ -111,10 +111,12 @@ class GameBatch:
         if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != length:
             raise RulesError(f"the states of a batch must be int16 rows of {length} words")
         self._states = np.ascontiguousarray(states)
+        # The cached legal ids of each game.
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
         chunks = max(1, min(len(states), CHUNKS_PER_THREAD * kernel_threads_max()))
         self._scratch = np.zeros((chunks, scratch_length(board)), np.int16)
+        # Each parallel task has its own row of `_scratch` and `_out`.
         self._out: Uint16Array = np.zeros((chunks, board.actions.size), np.uint16)
 
     @classmethod
@@ -209,10 +211,12 @@ class GameBatch:
         """
         indices = self._require_unique_indices(rows)
         cells = np.zeros((len(indices), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
-        values = np.zeros((len(indices), len(self.GLOBAL_FIELDS)), np.int16)
+        global_fields = np.zeros((len(indices), len(self.GLOBAL_FIELDS)), np.int16)
         with lock_and_limit_threads(len(indices)):
-            batch_ops.observe_many(*self._kernel_args(indices), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
-        return cells.reshape(len(indices), len(self.CELL_FIELDS), self.board.cell_count), values
+            batch_ops.observe_many(
+                *self._kernel_args(indices), jit.as_kernel_arg(cells), jit.as_kernel_arg(global_fields)
+            )
+        return cells.reshape(len(indices), len(self.CELL_FIELDS), self.board.cell_count), global_fields
 
     # ---- legal decisions and play ----
 
@@ -272,17 +276,17 @@ class GameBatch:
 
         `seeds` [batch] seeds one generator per game, with 1 .. 2^31 - 2. Returns the generators' final states.
         """
-        values = _to_int64_array("seeds", seeds).copy()
-        if values.shape != (len(self),) or values.min() < 1 or values.max() >= LEHMER_MODULUS:
+        rng_states = _to_int64_array("seeds", seeds).copy()
+        if rng_states.shape != (len(self),) or rng_states.min() < 1 or rng_states.max() >= LEHMER_MODULUS:
             raise RulesError(f"each of the {len(self)} games needs a seed between 1 and {LEHMER_MODULUS - 1}")
         if type(plies) is not int:
             raise RulesError(f"plies must be an integer, not {plies!r}")
-        arrays = (self.board.flat, self._states, self._scratch, self._out, values)
+        arrays = (self.board.flat, self._states, self._scratch, self._out, rng_states)
         with lock_and_limit_threads():
             table, states, scratch, out, generators = (jit.as_kernel_arg(array) for array in arrays)
             playout.play_random(table, states, scratch, out, generators, plies)
         self._counts[:] = -1
-        return values
+        return rng_states
 
     # ---- copies ----
 

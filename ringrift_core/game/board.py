@@ -48,7 +48,7 @@ class Board:
         return _build_board(board_type)
 
     def __reduce__(self) -> tuple[Callable[[str], "Board"], tuple[str]]:
-        """Boards are compared by identity, so a copy is the one board of its type."""
+        """Make copying and unpickling return the shared board of this type, since boards compare by identity."""
         return Board.of, (self.board_type,)
 
     @property

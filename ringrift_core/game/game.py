@@ -314,6 +314,8 @@ class Game:
             return
         if not self._record:
             raise RulesError("there is nothing to undo: this is the start of the game")
+
+        # Rebuild the position by replaying all remaining plies.
         self._record.pop()
         self._position = Position(self.board, self._initial_state.copy())
         for _, ids in self._record:
@@ -322,11 +324,11 @@ class Game:
 
     def decide_legal(self, action_id: int) -> None:
         """Play a decision without checking it; it must be legal, such as one of `legal_decisions()`."""
-        open_ids = (*self._pending_ids, action_id)
+        ply_ids = (*self._pending_ids, action_id)
         if self._position.leaves_ply_unfinished(action_id):
-            self._pending_ids = open_ids
+            self._pending_ids = ply_ids
         else:
-            self._record.append((format_ply(self._position_before_ply(), open_ids), open_ids))
+            self._record.append((format_ply(self._position_before_ply(), ply_ids), ply_ids))
             self._pending_ids = ()
         self._position.apply(action_id)
 

@@ -76,7 +76,7 @@ def symmetry_matrices(shape: BoardSpec) -> tuple[Matrix, ...]:
         a, b, c, d = (0, 1, 1, 0) if mirror else (1, 0, 0, 1)
         for _ in range(6):
             matrices.append((a, b, c, d))
-            a, b, c, d = -c, -d, a + c, b + d  # a turn by 60 degrees: (x, y) -> (-y, x + y)
+            a, b, c, d = -c, -d, a + c, b + d  # rotate by 60 degrees: (x, y) -> (-y, x + y)
     return tuple(matrices)
 
 

@@ -131,8 +131,8 @@ def _explain_unusable_stack(position: Position, cell: int) -> str:
 def _cells_between(position: Position, source: int, landing: int) -> list[int] | None:
     """Cells between two cells of one ray, None when no ray joins them."""
     actions = position.board.actions
-    number = actions.find_ray_id(source, landing)
-    return None if number is None else actions.cells_between(number)
+    ray_id = actions.find_ray_id(source, landing)
+    return None if ray_id is None else actions.cells_between(ray_id)
 
 
 def _explain_movement(position: Position, cells: list[int], _arguments: str) -> str:

@@ -50,7 +50,7 @@ class Position:
         self.out = jit.as_kernel_arg(self._list)
 
     def __reduce__(self) -> tuple[type["Position"], tuple[Board, StateVector]]:
-        """A copy gets its own state, and new views of it."""
+        """Give a copy its own state vector, with views and scratch arrays of its own."""
         return Position, (self.board, self.state.copy())
 
     def legal_decisions(self) -> list[int]:

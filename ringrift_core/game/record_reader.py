@@ -25,7 +25,8 @@ GameRecord = dict[str, Any]
 RECORD_VERSION = 1
 WHOLE_BYTES_MAX = 1 << 28  # most bytes parsed at once: one line, or the rest of a file with multi-line games
 GZIP = b"\x1f\x8b"  # first bytes of a compressed file; its name may not end in .gz
-VALUE_START = re.compile(r"[^\s\ufeff]")  # first character of a game; joined files have byte-order marks in the middle
+# Finds the first character of the next JSON value. Concatenated files may have byte-order marks between values.
+VALUE_START = re.compile(r"[^\s\ufeff]")
 DECODER = json.JSONDecoder()
 SHOWN_CHARS_MAX = 24  # characters of wrong input that an error message quotes
 
@@ -38,27 +39,27 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     """
     detection.reject_original_data([path])
     for number, record in _iter_file_records(path):
-        if detection.is_original_game(record):  # in a layout or an encoding that only parsing reveals
+        if detection.is_original_game(record):  # catches files whose layout or encoding hides them from the check above
             raise StorageError(detection.format_rejection_message(path, detection.GAMES))
         yield number, record
 
 
 def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
-    number = 0
+    line_number = 0
     try:
         with path.open("rb") as file:
             lines = gzip.GzipFile(fileobj=file) if file.peek(len(GZIP)).startswith(GZIP) else file
-            for number, line in enumerate(_bounded_lines(lines), 1):
+            for line_number, line in enumerate(_bounded_lines(lines), 1):
                 record = _parse_record_line(line)
                 if record is not None:
-                    yield number, record
+                    yield line_number, record
                 elif not line.isspace():
                     rest = line + lines.read(WHOLE_BYTES_MAX + 1 - len(line))
-                    yield from _parse_multiline_records(path, number, rest)
+                    yield from _parse_multiline_records(path, line_number, rest)
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise StorageError(f"{path}: damaged after line {number}: {error}") from error
+        raise StorageError(f"{path}: damaged after line {line_number}: {error}") from error
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
 

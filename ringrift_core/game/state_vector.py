@@ -97,6 +97,8 @@ def rings_at(board: Board, vector: StateVector, cell: int) -> str:
     base = at.CODE + 1
     if vector[base + cell_count + cell] == 0:  # the height
         return ""
+
+    # Follow the linked list from the top ring down. The pool holds each ring's owner, then the ring below each.
     pool = base + CELL_FIELDS * cell_count
     pool_size = int(vector[at.SEATS]) * board.shape.rings_per_player
     digits = []
@@ -171,6 +173,7 @@ def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *,
     _write_player_and_phase(board, vector, state)
 
     _check_ring_counts(board, vector, complete=complete)
+    # A seat without rings is out of the game from the start.
     for seat in range(1, players + 1):
         if vector[at.HAND + seat] == 0 and vector[at.RINGS + seat] == 0:
             vector[at.OUT_TURN + seat] = 0
@@ -219,14 +222,14 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
     cell_count = board.cell_count
     pool_size = players * board.shape.rings_per_player
     pool = at.CODE + 1 + CELL_FIELDS * cell_count
-    first = int(vector[at.RING_COUNT])
-    if first + len(rings) > pool_size:
+    bottom_ring = int(vector[at.RING_COUNT])
+    if bottom_ring + len(rings) > pool_size:
         raise RulesError(f"invalid game state: more than {pool_size} rings on the board (R020)")
     for i, owner in enumerate(rings):
-        vector[pool + first + i] = int(owner)
-        vector[pool + pool_size + first + i] = first + i - 1 if i else at.NONE
+        vector[pool + bottom_ring + i] = int(owner)
+        vector[pool + pool_size + bottom_ring + i] = bottom_ring + i - 1 if i else at.NONE
         vector[at.RINGS + int(owner)] += 1
-    end = first + len(rings)
+    end = bottom_ring + len(rings)
     vector[at.RING_COUNT] = end
 
     # Write the cell's code, height, cap, top ring and bottom ring.
@@ -236,7 +239,7 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
     vector[base + cell_count] = len(rings)
     vector[base + 2 * cell_count] = count_cap_rings(rings)
     vector[base + 3 * cell_count] = end - 1
-    vector[base + 4 * cell_count] = first
+    vector[base + 4 * cell_count] = bottom_ring
     vector[at.STACKS + controller] += 1
 
 

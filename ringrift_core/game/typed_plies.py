@@ -43,7 +43,7 @@ def match_abbreviation(text: str, legal: Iterable[str]) -> list[str]:
     def fits(ply: str) -> bool:
         kind = ply.partition(" ")[0]
         ply_cells = re.findall(CELL, ply)
-        # Searching an iterator consumes it, so the cells of other plies must be given in order.
+        # Listed cells match in any order. For other plies, `in` consumes an iterator, which enforces the order.
         unmatched = ply_cells if kind in CELL_LISTS else iter(ply_cells)
         rings_fit = rings is None or (kind == "P" and ply.endswith(f" {rings}"))
         return letter in {None, kind} and rings_fit and all(cell in unmatched for cell in cells.split())

@@ -40,7 +40,7 @@ HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
     GameStateError: 409,
     RulesError: 400,
 }  # all others: 503
-# All other requests need all kernels
+# The kernels that a request needs. Requests that are not listed need all of them.
 KERNELS_BY_REQUEST = {"games": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}
 
 logger = logging.getLogger(__name__)
@@ -182,7 +182,7 @@ def serve_requests(handler: PlayRequestHandler, requests: BinaryIO, responses: B
 
 
 def exit_on_thread_error(failure: threading.ExceptHookArgs) -> None:
-    """Exit when a thread fails: without it nothing would continue."""
+    """Exit the process when a background thread fails, since its queued work would never be done."""
     traceback.print_exception(failure.exc_value)
     os._exit(1)
 

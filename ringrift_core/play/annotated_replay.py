@@ -50,7 +50,7 @@ class GameReplay:
         self.choices: list[UnforcedDecision] = []
         self._state = self.game.row  # the state before the unfinished ply
         self._findings: SearchSummary | None = None  # the first search result of the unfinished ply
-        self._is_mid_ply = False  # the last decision has completed no ply
+        self._is_mid_ply = False  # whether the last decision left its ply unfinished
 
     @property
     def board(self) -> Board:
@@ -58,7 +58,7 @@ class GameReplay:
         return self.game.board
 
     def apply_decision(self, action_id: int, findings: SearchSummary | None = None, *, forced: bool = False) -> None:
-        """Play a legal decision; `findings` is what a search found before it."""
+        """Play a legal decision. `findings` summarizes the search that chose it, if there was one."""
         if not forced:
             self.choices.append(UnforcedDecision(len(self.plies), action_id, findings))
         self._findings = self._findings or findings
@@ -245,7 +245,7 @@ def build_board_shape(board: Board) -> api.BoardShape:
 
 
 def game_rule_thresholds(game: Game) -> api.GameLimits:
-    """What a seat begins with and what it needs to win."""
+    """Return the rings per player, the thresholds for winning, and the length of a line."""
     board = game.board
     players = game.variant.players
     return api.GameLimits(

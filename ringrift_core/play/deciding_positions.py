@@ -1,4 +1,7 @@
-"""Finds positions that decided the match of two nets: from the same seat and opening one won and the other lost."""
+"""Finds the positions that decided a match between two nets.
+
+In such a position the nets chose differently from the same seat, and one went on to win while the other lost.
+"""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -20,9 +23,9 @@ NEW = 0  # index in the match of the net that the gauntlet tests
 class GameDivergence(NamedTuple):
     """The first decision at which two games of one opening differ. The new net won the first game."""
 
-    at: int  # number of the decision
-    won: int  # numbers of the games in the match
-    lost: int
+    at: int  # index of the decision
+    won: int  # index in the match of the game that the new net won
+    lost: int  # index of the other game
 
 
 def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
@@ -43,32 +46,34 @@ def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
 def find_decisive_positions(path: Path) -> api.DecisivePositionsResponse:
     """Find the positions that decided a stored match. Late ones come first, because openings decide least."""
     match = read_match(path)
-    decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
-    positions = (_describe_divergence(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
+    decisive = (
+        divergence for divergence in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, divergence)
+    )
+    positions = (_describe_divergence(path.stem, match, divergence) for divergence in islice(decisive, POSITIONS_MAX))
     return api.DecisivePositionsResponse(positions=tuple(positions))
 
 
 def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
-    """The first differences between the games of each block, where the new net won the first of the two."""
-    for first in range(0, len(match.games), match.players):
-        for won, lost in permutations(range(first, first + match.players), 2):
+    """Yield the first divergence of each pair of games with the same opening, if the new net won the first game."""
+    for block_start in range(0, len(match.games), match.players):
+        for won, lost in permutations(range(block_start, block_start + match.players), 2):
             won_game = match.games[won]
             lost_game = match.games[lost]
             pairs = enumerate(zip(won_game.decisions, lost_game.decisions, strict=False))
-            at = next((number for number, (decision, other) in pairs if decision != other), None)
-            if at is not None and won_game.winner == NEW:
-                yield GameDivergence(at, won, lost)
+            decision_index = next((number for number, (decision, other) in pairs if decision != other), None)
+            if decision_index is not None and won_game.winner == NEW:
+                yield GameDivergence(decision_index, won, lost)
 
 
 def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
     """Whether the new net made the differing decision in the game it won, and a losing opponent in the other."""
-    won = match.games[split.won]
-    lost = match.games[split.lost]
+    won_game = match.games[split.won]
+    lost_game = match.games[split.lost]
     replay = GameReplay(match.config_key)
-    replay.replay_decisions(won.decisions[: split.at], {}, complete=True)
+    replay.replay_decisions(won_game.decisions[: split.at], {}, complete=True)
     agent = replay.game.agent_of_seat[replay.game.player - 1]
-    in_won, in_lost = (agent_to_match_player(game, agent, match.players) for game in (won, lost))
-    return in_won == NEW and in_lost not in {NEW, lost.winner}
+    mover_in_won, mover_in_lost = (agent_to_match_player(game, agent, match.players) for game in (won_game, lost_game))
+    return mover_in_won == NEW and mover_in_lost not in {NEW, lost_game.winner}
 
 
 def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
@@ -78,12 +83,14 @@ def agent_to_match_player(game: StoredGame, agent: int, players: int) -> int:
 
 def _describe_divergence(stem: str, match: StoredMatch, split: GameDivergence) -> api.DecisivePosition:
     games = match.games
-    new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
-    players = NEW, agent_to_match_player(games[split.lost], old.agent, match.players)
+    new_ply, old_ply = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
+    players = NEW, agent_to_match_player(games[split.lost], old_ply.agent, match.players)
     names = [api.short_player_name(match.agents[player].name) for player in players]
     game_id = f"{stem}.{split.won}"
-    says = f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
-    return api.DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
+    description = f"{names[0]} {new_ply.says} and wins. {names[1]} {old_ply.says} and loses."
+    return api.DecisivePosition(
+        id=game_id, ply=new_ply.ply, seat=new_ply.seat, new=new_ply.choice, old=old_ply.choice, says=description
+    )
 
 
 class _ReplayedPly(NamedTuple):
@@ -95,7 +102,7 @@ class _ReplayedPly(NamedTuple):
 
 
 def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _ReplayedPly:
-    """The ply that the decision number `at` begins."""
+    """Replay a game through the decision with index `at`, and describe the ply that contains it."""
     replay = GameReplay(match.config_key)
     replay.replay_decisions(decisions[:at], {}, complete=True)
     game = replay.game

@@ -34,13 +34,13 @@ CACHED_EVALUATORS_MAX = 4
 SETTINGS = PuctSettings(early_stop=0)  # no early stop: people see the win chances, which keep improving
 SEARCHED_CELLS_MAX = 1 << 20  # limit on simulations times cells per call, which takes up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
-ONLY_INDEX = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
+ONLY_INDEX = np.zeros(1, np.int64)  # selects the only game of a batch, or the only slot of a search
 HINT_SIMS = 64
 
 
 @dataclass(frozen=True, slots=True)
 class PositionSnapshot:
-    """A position with a choice, which stays the same while its game continues."""
+    """A copy of a position with several legal decisions. It stays unchanged while its game continues."""
 
     board: Board
     variant: GameVariant
@@ -114,7 +114,7 @@ class PlayEngine:
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
 
     def analyse(self, positions: Sequence[PositionSnapshot], sims: int) -> Iterator[PositionAnalysis]:
-        """Search positions of one game side by side with the expert's net; equal calls give equal results."""
+        """Search positions of one game in batches with the bundled net. The results are deterministic."""
         if not positions:
             return
         first = positions[0]
@@ -130,9 +130,9 @@ class PlayEngine:
             yield from (_build_analysis(search, roots, slot, position) for slot, position in enumerate(batch))
 
     def playout_win_rate(self, start: Game, agent: int, level: str, games: int) -> float:
-        """How often an agent wins when a level plays a game out for all seats; equal calls give equal results.
+        """Play a position out `games` times with one level in all seats, and return the share that `agent` wins.
 
-        `start` is at a choice, or over.
+        `start` must have no forced decisions pending. The result is deterministic.
         """
         player = self._create_player(LEVEL_PREFIX + level, start.config_key, np.random.default_rng(games))
         batch = GameBatch.of(start, games)

@@ -33,7 +33,7 @@ FILES_READ_MAX = 100  # files read for one page; a shard takes about 10 ms
 LIVE_TIMEOUT_S = 300.0  # a live game that is unchanged for this long belongs to a killed process
 LIVE_MAX = 16
 CACHED_REPLAYS_MAX = 16
-NET = re.compile(r".* v([0-9]{1,9})")  # how jobs name nets
+NET = re.compile(r".* v([0-9]{1,9})")  # a net's name in a job, which ends in its version
 GAME_ID = re.compile(r"([0-9a-f]{16})(?:\.([0-9]{1,6})|~([A-Za-z0-9._-]{1,64}))")
 
 
@@ -45,13 +45,13 @@ class GameFolders:
     games: Path  # recorded games
     results: Path
     shards: Path
-    fetched: Path  # shards of other nodes, which list them themselves
+    fetched: Path  # shards of other nodes; their games can be replayed here, but only those nodes list them
 
 
 class GameSourceFile(NamedTuple):
     """A file with games."""
 
-    at: float
+    at: float  # modification time, in Unix seconds
     path: Path
     game: str
     read: Callable[["GameArchive", "GameSourceFile"], tuple[GameRow, ...]]
@@ -72,18 +72,18 @@ class GameArchive:
     def list_games(self, query: GamesQuery) -> api.GamesResponse:
         """Return a page of games, newest first. It may be short, since at most FILES_READ_MAX files are read."""
         rows: list[GameRow] = []
-        end = ""
+        end_cursor = ""
         reads_left = FILES_READ_MAX
         for source in sorted(self._iter_source_files(query), key=lambda file: -file.at):
             if query.after is not None and source.at > query.after[0]:
                 continue
             if reads_left == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
-                end = api.format_cursor(source.at, "")
+                end_cursor = api.format_cursor(source.at, "")
                 break
             if source.path not in self._row_cache:
                 reads_left -= 1
             rows += self._list_matching_games(source, query)
-        return api.paginate_games(rows, end, query.limit)
+        return api.paginate_games(rows, end_cursor, query.limit)
 
     def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
@@ -126,6 +126,7 @@ class GameArchive:
         if query.game not in {None, source.game}:
             return ()
 
+        # Popping and reinserting an entry keeps the cache ordered by last use.
         cached_mtime, rows = self._row_cache.pop(source.path, (-1.0, ()))
         if cached_mtime != source.at:
             try:
@@ -278,7 +279,7 @@ class GameArchive:
         replay.replay_decisions(columns.choices[choice_range].tolist(), findings, complete=False)
         return _verify_replay(self._shard_game_metadata(shard, number, modified_at), replay, int(columns.plies[number]))
 
-    # ---- metadata: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
+    # ---- metadata (seats and winner are by agent here; `_verify_replay` converts them to the final seats) ----
 
     def _game_file_metadata(self, path: Path, game: GameFile, at: float) -> GameMetadata:
         return GameMetadata(
@@ -328,7 +329,7 @@ class GameArchive:
 
 
 class MissingGameError(StorageError):
-    """The game is not on this node, but maybe on `node`, or on those with the file `stem`."""
+    """The game is not on this node. It may be on `node`, or on any node that has the file `stem`."""
 
     def __init__(self, what: str, *, stem: str = "", node: str = "") -> None:
         super().__init__(f"{what} was not found; only the latest games are kept")
@@ -397,7 +398,7 @@ def _scan_folder(
 
 
 def _upset_score(chances: Iterable[float]) -> int | None:
-    """`GameRow.surprise`, from the winner's chances in the positions that were searched."""
+    """Return 100 minus the winner's lowest win chance in percent, or None if no position was searched."""
     lowest_chance = min(chances, default=None)
     return None if lowest_chance is None else round(100 * (1 - lowest_chance))
 

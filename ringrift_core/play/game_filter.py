@@ -23,10 +23,10 @@ def matches_query(row: GameRow, query: GamesQuery) -> bool:
     """Whether a game passes the filters; those for configuration and kind select files, and are not checked here."""
     models = (seat.sha256 or "" for seat in row.seats)
     is_of_model = query.model is None or any(digest.startswith(query.model) for digest in models)
-    is_later = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
+    is_after_cursor = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
     is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
     is_surprising = (row.surprise or 0) >= query.surprise_min
-    return is_of_model and is_later and is_of_length and is_surprising and _passes_result_filter(row, query)
+    return is_of_model and is_after_cursor and is_of_length and is_surprising and _passes_result_filter(row, query)
 
 
 def _passes_result_filter(row: GameRow, query: GamesQuery) -> bool:

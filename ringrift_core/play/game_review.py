@@ -1,11 +1,11 @@
-"""Reviews a finished game: the chances before each ply, and the plies that lost the most.
+"""Reviews a finished game: computes the win chances before each ply, and finds the worst mistakes.
 
-A short search of every position gives the chances. A drop from one position to the next may only mean that the search
-saw something late. So a ply counts as a mistake only if a longer search prefers another one, and the positions after
-the two differ enough when both are searched equally long.
+A short search of every position gives the win chances. A drop from one position to the next may only mean that the
+search noticed something late. So a ply counts as a mistake only if a longer search prefers another ply, and equally
+long searches after both plies show a large enough difference.
 
-The search assumes that the expert plays on, so it calls many games decided that are wide open between lesser players,
-and sees no mistakes in them. On small boards some more plies are therefore compared by playing the game out many times.
+The search assumes expert play. It therefore treats many games as decided, and finds no mistakes in them, although they
+are wide open between weaker players. On small boards, some further plies are compared by playouts for that reason.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -17,7 +17,7 @@ from ringrift_core.play.annotated_replay import GameReplay, describe_planned_tur
 from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
 from ringrift_core.play.schemas import Mistake, PlyDetails, ReviewResponse
 
-SMALL_CELLS = 100
+SMALL_CELLS = 100  # a board with at most this many cells counts as small
 SIMS = 192  # simulations per position on a small board
 LARGE_SIMS = 16  # large boards have ten times as many positions, and each takes longer
 RECHECK_FACTOR = 4  # suspected plies get this many times the simulations
@@ -25,9 +25,10 @@ SUSPECTS_MAX = 12
 LOSS_MIN = 0.15  # smallest loss of win chance that counts as a mistake
 MISTAKES_MAX = 6
 PLAYOUT_LEVEL = "intermediate"
-PLAYOUT_PLIES_MAX = 4  # plies that are played out, for each of the two reasons to suspect one
-SIMS_PER_PLAYOUT = 4  # 48 games after a ply, and three times as many new ones if it looks like a mistake
-PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
+PLAYOUT_PLIES_MAX = 4  # plies that are selected for playouts by each criterion of `_select_for_playouts`
+# Simulations / playouts per ply: 48 playouts by default, then three times as many to confirm a mistake.
+SIMS_PER_PLAYOUT = 4
+PLAYOUT_LOSS_MIN = 0.25  # smallest loss that the second round of playouts confirms: four standard errors
 FIRST_SHARE = 0.25  # reported progress once every position has had its short search
 SEARCH_SHARE = 0.55  # reported progress once all searches are done
 
@@ -47,7 +48,7 @@ class EvaluatedPly(NamedTuple):
 
     played: UnforcedPly
     chance: float  # the player's win chance before the ply
-    next_chance: float
+    next_chance: float  # the same player's win chance at the next choice
     relative_prior: float  # its prior, as a share of the highest one
     best: Sequence[PlyDetails]  # the search's choice, and the rest of that turn
 
@@ -56,8 +57,8 @@ def review_game(
     key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int | None = None
 ) -> ReviewResponse:
     """Compute a game's win chances and find its worst mistakes. Raises RulesError if a ply is not legal."""
-    choices, end = list_unforced_plies(key, plies)
-    is_small = end.board.cell_count <= SMALL_CELLS
+    choices, final_game = list_unforced_plies(key, plies)
+    is_small = final_game.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
 
     # Search every position briefly.
@@ -65,22 +66,25 @@ def review_game(
     for analysis in engine.analyse([PositionSnapshot.from_game(choice.before) for choice in choices], sims):
         analyses.append(analysis)
         report(FIRST_SHARE * len(analyses) / len(choices))
-    values = [*(result.values for result in analyses), *estimate_win_chances([end], engine, sims)]
-    steps = [_evaluate_ply(played, analyses[i], values[i + 1]) for i, played in enumerate(choices)]
+    values = [*(result.values for result in analyses), *estimate_win_chances([final_game], engine, sims)]
+    evaluated_plies = [_evaluate_ply(played, analyses[i], values[i + 1]) for i, played in enumerate(choices)]
 
     # Check the largest drops with a longer search and, on small boards, further plies with playouts.
-    suspects = sorted(steps, key=lambda step: step.next_chance - step.chance)[:SUSPECTS_MAX]
+    suspects = sorted(evaluated_plies, key=lambda step: step.next_chance - step.chance)[:SUSPECTS_MAX]
     mistakes = _find_mistakes_by_search([step.played for step in suspects], engine, RECHECK_FACTOR * sims, report)
     if is_small:
         mistake_plies = {mistake.ply for mistake in mistakes}
-        playout_steps = _select_for_playouts([step for step in steps if step.played.number not in mistake_plies])
+        playout_steps = _select_for_playouts(
+            [step for step in evaluated_plies if step.played.number not in mistake_plies]
+        )
         mistakes += _find_mistakes_by_playout(playout_steps, engine, max(1, sims // SIMS_PER_PLAYOUT), report)
     worst_mistakes = sorted(mistakes, key=lambda mistake: mistake.chance - mistake.better_chance)[:MISTAKES_MAX]
 
     # A forced ply gets the chances of the next choice.
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(choice.number for choice in choices), len(plies)], values, strict=True):
-        by_seat = tuple(round(by_agent[agent - 1], 3) for agent in end.agent_of_seat)  # as the recording names seats
+        # Use the final seats, after any swap, as the game's recording does.
+        by_seat = tuple(round(by_agent[agent - 1], 3) for agent in final_game.agent_of_seat)
         curve += [by_seat] * (number + 1 - len(curve))
 
     worst_mistakes.sort(key=lambda mistake: mistake.ply)
@@ -108,7 +112,7 @@ def game_after_plies(start: Game, plies: Iterable[str]) -> Game:
 
 
 def estimate_win_chances(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
-    """The chances by agent in games that are at a choice or over."""
+    """Estimate each agent's win chance in each game. No game may have forced decisions pending."""
     analyses = engine.analyse([PositionSnapshot.from_game(game) for game in games if not game.over], sims)
     chances: list[Sequence[float]] = []
     for game in games:
@@ -131,6 +135,7 @@ def _evaluate_ply(played: UnforcedPly, analysis: PositionAnalysis, next_values: 
 def _find_mistakes_by_search(
     suspects: Sequence[UnforcedPly], engine: PlayEngine, sims: int, report: ProgressCallback
 ) -> list[Mistake]:
+    """Confirm suspected mistakes by comparing each ply with the one that a longer search prefers."""
     analyses = engine.analyse([PositionSnapshot.from_game(suspect.before) for suspect in suspects], sims)
     turns = (
         (played, describe_planned_turn(played.before, analysis.line))
@@ -140,12 +145,12 @@ def _find_mistakes_by_search(
     report((FIRST_SHARE + SEARCH_SHARE) / 2)
 
     # Search the positions after the played and the preferred ply equally long. Their values alternate.
-    ends = [
+    next_positions = [
         game_after_plies(played.before, [text])
         for played, turn in disagreements
         for text in (played.text, turn[0].text)
     ]
-    values = estimate_win_chances(ends, engine, sims)
+    values = estimate_win_chances(next_positions, engine, sims)
     mistakes = []
     for (played, turn), worse, better in zip(disagreements, values[::2], values[1::2], strict=True):
         agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
@@ -168,12 +173,14 @@ def _select_for_playouts(steps: Sequence[EvaluatedPly]) -> list[EvaluatedPly]:
 
 
 def _log_odds(chance: float) -> float:
-    return log((chance + 0.005) / (1.005 - chance))  # finite in games that are decided
+    return log((chance + 0.005) / (1.005 - chance))  # the offset keeps the result finite at 0 and 1
 
 
 def _find_mistakes_by_playout(
     steps: Sequence[EvaluatedPly], engine: PlayEngine, games: int, report: ProgressCallback
 ) -> list[Mistake]:
+    """Confirm suspected mistakes by comparing win rates in playouts after the played and the preferred ply."""
+
     def shares(step: EvaluatedPly, count: int) -> list[float]:
         start = step.played.before
         texts = (step.played.text, step.best[0].text)
@@ -186,7 +193,8 @@ def _find_mistakes_by_playout(
         worse, better = shares(step, games)
         if better - worse < LOSS_MIN:
             continue
-        worse, better = shares(step, 3 * games)  # the first round has selected for luck, so it does not count
+        # Measure again with new games: the first round is biased, since it selected this ply.
+        worse, better = shares(step, 3 * games)
         if better - worse >= PLAYOUT_LOSS_MIN:
             mistakes.append(_build_mistake(step.played, worse, step.best, better, PLAYOUT_LEVEL))
     return mistakes

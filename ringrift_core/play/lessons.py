@@ -40,7 +40,8 @@ class Lesson:
     before: tuple[str, ...] = ("SP",)  # plies of the turn that are already played
 
 
-CORNER_WALL = dict.fromkeys(("2,-4", "2,-3", "3,-2", "4,-2"), 1)  # with 2,-2 it cuts off four cells
+# A fifth marker on 2,-2 cuts off the corner's four cells.
+CORNER_WALL = dict.fromkeys(("2,-4", "2,-3", "3,-2", "4,-2"), 1)
 
 LESSONS = (
     Lesson(

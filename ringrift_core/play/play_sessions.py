@@ -34,7 +34,7 @@ PLY_KINDS: dict[str, api.PlyKind] = {
     **dict.fromkeys(("L", "O1", "O2"), "line"),
     "T": "region",
     **dict.fromkeys(("EL", "ET", "ER", "F"), "pay"),
-}  # by letter; all others pass
+}  # keyed by a ply's letter; all other plies have the kind "pass"
 
 
 class PlayBusyError(RingriftError):
@@ -63,7 +63,7 @@ class PlaySession:
     id: str
     replay: GameReplay
     agents: Sequence[SessionPlayer]
-    hints_by: str
+    hints_by: str  # the player whose search gives hints
     last_request_at: float
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # number of changes to the game so far
@@ -214,7 +214,7 @@ class PlaySessions:
         with self._lock:
             return self._sessions.pop(session_id, None) is not None
 
-    # ---- the other thread ----
+    # ---- the thread of the computer players ----
 
     def run_computer_players(self) -> None:
         """Compute the decisions of computer players forever, one for each game in turn."""
@@ -236,7 +236,7 @@ class PlaySessions:
             session.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
-            if session.changes == changes:
+            if session.changes == changes:  # discard the move if the game has changed during the search
                 session.replay.apply_decision(move.decision, move.findings)
                 session.replay.play_forced()
                 self._queue_computer_move(session)
@@ -274,6 +274,7 @@ class PlaySessions:
         return self._build_play_state(session, first)
 
     def _queue_computer_move(self, session: PlaySession) -> None:
+        """Count a change to the game, which invalidates any running search, and queue a computer player's move."""
         session.changes += 1
         if session.is_computer_turn:
             self._waiting.put(session)
@@ -281,17 +282,17 @@ class PlaySessions:
     def _build_play_state(self, session: PlaySession, first: int) -> api.PlayState:
         game = session.replay.game
         is_thinking = session.is_computer_turn
-        end = session.result
-        legal = [] if end or is_thinking else game.legal_plies()
+        result = session.result
+        legal = [] if result or is_thinking else game.legal_plies()
         state = game.row
         return api.PlayState(
             **dict(self._build_metadata(session)),
             board=annotated_replay.build_board_shape(game.board),
             limits=annotated_replay.game_rule_thresholds(game),
-            ending=annotated_replay.describe_ending(game, end and end[1]),
+            ending=annotated_replay.describe_ending(game, result and result[1]),
             start={},
             plies=tuple(session.replay.plies[first:]),
-            to_move=None if end else game.player,
+            to_move=None if result else game.player,
             thinking=is_thinking,
             phase=annotated_replay.PHASES[game.phase],
             asks=f"{session.player_to_move.info.name} is thinking." if is_thinking else turn_prompt(game, legal),

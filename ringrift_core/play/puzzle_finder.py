@@ -21,11 +21,11 @@ CHECKED_MAX = 4  # positions per game that are checked ply by ply
 SIMS = 256  # simulations after each ply in the final check
 PRESCREEN_DIVISOR = 4  # the prescreen uses this many times fewer simulations
 FIRST_SLACK = 0.1  # how far the two thresholds below are relaxed for the first search
-PRESCREEN_SLACK = 0.05  # and for the prescreen
+PRESCREEN_SLACK = 0.05  # how far they are relaxed for the prescreen
 WIN_CHANCE_MIN = 0.85  # required win chance after the solution
 GAP_MIN = 0.3  # required lead of the solution over the next best ply
-EASY_PRIOR = 0.4
-HARD_PRIOR = 0.1
+EASY_PRIOR = 0.4  # a puzzle is easy if its solution has at least this prior
+HARD_PRIOR = 0.1  # and hard if the prior is below this
 
 
 def find_puzzles(
@@ -41,6 +41,7 @@ def find_puzzles(
     ]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
 
+    # Search every legal ply of the most promising positions: first briefly, then at full length.
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
     for number, (played, analysis) in enumerate(promising[:CHECKED_MAX], 1):
         report(number / (CHECKED_MAX + 1))

@@ -1,7 +1,7 @@
-"""GameRecorder: records the games of a job one at a time, with what the search saw, while the job plays many.
+"""GameRecorder: records one of a job's concurrent games at a time, together with its search results.
 
-The game that is being played is in a file that is replaced at most once a second, and seldom enough to take no
-noticeable time. A game that has ended moves to the recorded ones, of which the oldest are deleted.
+The game in progress is written to a live file, at most once a second, and less often if writing is slow. A finished
+game is saved among the recorded games, of which the oldest are deleted.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,7 +31,7 @@ class GameRecorder:
         self._game = game
         self._kind = kind
         self._clock = clock
-        self._due = 0.0
+        self._due = 0.0  # the earliest time for the next write of the live file
         self._id = ""  # the current game's id; "" before the first
         self.players: Sequence[SeatInfo] = ()  # set this before calling `begin`, which takes indices into it
         self._agents: list[dict[str, object]] = []

@@ -50,12 +50,12 @@ class GameMetadata(PlayApiModel):
     game: str  # the configuration
     kind: GameKind
     node: str
-    at: float  # when it was stored or, while it is played, when its last ply was
+    at: float  # Unix time at which the game was stored or, for a live game, of its last ply
     seats: tuple[SeatInfo, ...]
     winner: int | None  # None while it is played
     reason: str | None
     turns: int | None  # None in lists where it is not known without a replay
-    searched: bool  # it has search data
+    searched: bool  # whether the game has search data
 
 
 class GameRow(GameMetadata):
@@ -119,7 +119,7 @@ class PlyDetails(PlayApiModel):
     phase: Phase
     turn: int
     text: str
-    says: str  # what was done, to follow the name of the player
+    says: str  # describes the ply, as a phrase that follows the player's name
     changes: dict[int, str]  # the new states of cells
     standing: tuple[SeatScore, ...]  # after the ply
     values: tuple[float, ...] | None  # chance to win of each seat before the ply; None: not searched
@@ -155,11 +155,11 @@ class PlayState(GameRecording):
     to_move: int | None  # None: it is over
     thinking: bool  # a computer player is choosing its move
     phase: Phase
-    asks: str  # what to do now
+    asks: str  # the instruction for the player to move
     legal: tuple[LegalPly, ...]  # empty unless a person is to move
     may_undo: bool
     may_take_back: bool = False  # a person has made a choice, and the game is not over
-    changes: int  # counts the changes to the game, so a response with fewer is older
+    changes: int  # number of changes to the game so far; a response with a lower number is out of date
 
 
 class HintResponse(PlayApiModel):

@@ -1,4 +1,7 @@
-"""Continues a line to the end of the game where the search left it to the turn solver, which returns no moves."""
+"""Extends a principal variation to the end of the game when the turn solver has proven a win.
+
+The solver only reports that a win exists, so its decisions are reconstructed here.
+"""
 
 import numpy as np
 
@@ -33,7 +36,7 @@ def extend_winning_line(root: GameBatch, branch: RootBranch) -> list[int]:
 
 
 def _find_winning_step(game: GameBatch) -> tuple[int, GameBatch] | None:
-    """A decision that keeps the mover's win within this turn, and the game after it."""
+    """Find a decision after which the mover still wins in this turn. Return it with the resulting game, or None."""
     board = game.board
     players = game.variant.players
     effort_max = EFFORT_MAX * MID_TURN_FACTOR // (1 if board.cell_count <= CELLS else LARGE_BOARD_DIVISOR)

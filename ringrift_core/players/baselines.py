@@ -125,6 +125,8 @@ def argmax_legal_ids(
     starts = legal.offsets[:-1]
     sizes = np.diff(legal.offsets)
     is_highest = scores == np.repeat(np.maximum.reduceat(scores, starts), sizes)
+
+    # Give each of the best ids a random number, and take the largest number in each list.
     draws = np.where(is_highest, rng.random(len(scores)), -1.0)
     best_indices = np.flatnonzero(draws == np.repeat(np.maximum.reduceat(draws, starts), sizes))
     # several ids of one list can have the same random number: the first one is taken

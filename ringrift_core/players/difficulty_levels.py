@@ -13,7 +13,7 @@ from ringrift_core.players.ladder import RATED_PLAYERS
 from ringrift_core.players.names import LEVEL_PREFIX as LEVEL_PREFIX  # noqa: PLC0414 - released under this module
 
 LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
-CHAMPION = "champion"  # the highest level: whichever net is the strongest, so it is not in the table
+CHAMPION = "champion"  # the highest level; it plays with the strongest available net, so it is not in LEVELS
 LEVEL_NAMES = ("beginner", "novice", "intermediate", "advanced")
 LEVEL_SEARCH = 1  # the search version with which the levels and the web game's ladder were measured
 

@@ -38,8 +38,8 @@ PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
     "casual": partial(baselines.EpsilonGreedyPlayer, "casual", 0.4),
     "heuristic": baselines.HeuristicPlayer,
 }
-NAME_MAX = 180  # most characters of the name within a player's label
-LABEL_MAX = 200  # most characters of a whole label, as stored matches allow
+NAME_MAX = 180  # maximum length of the name within a player's label
+LABEL_MAX = 200  # maximum length of a whole label, which is the limit in stored matches
 BATCH = 128  # positions per call, for evaluators whose best batch size is not measured
 
 
@@ -135,9 +135,9 @@ def load_agent(
 ) -> Agent:
     """Create the agent `NAME[:SIMS]`. Raises InvalidArgumentError or StorageError if that fails.
 
-    `net_sims` and the version `search` apply where the text names none. In the first `drawn_turns` turns of a game,
-    players with an evaluator sample their decisions instead of taking the best, for experiments that need different
-    games from one opening; the identity does not record this.
+    `net_sims` and `search` are the defaults for the number of simulations and the search version. In the first
+    `drawn_turns` turns of a game, players with an evaluator sample their decisions instead of taking the best, so that
+    experiments get different games from one opening. The agent's identity does not record `drawn_turns`.
     """
     name, sims, options = names.parse_player(text)
     if isinstance(sims, float):
@@ -200,7 +200,7 @@ def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Ag
 
 
 def _create_noisy_agent(name: str, expert: NamedEvaluator) -> Agent:
-    """Create an agent that errs as a weak net does: it has the full search, and misjudges positions."""
+    """Create an agent that imitates a weak net: it runs the full search, but on noisy evaluations."""
     sigma = names.NOISY_EXPERTS[name]
 
     def player(rng: np.random.Generator) -> Player:

@@ -24,7 +24,7 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 class FeatureWeights:
     """Feature weights, separate for two players and for more, because with more players most regions can be claimed."""
 
-    by_feature: dict[int, tuple[int, int]]  # index in `features`: (two players, more); absent: 0
+    by_feature: dict[int, tuple[int, int]]  # feature index -> (weight for two players, for more); missing weights are 0
 
     def to_array(self, players: int) -> IntArray:
         """The weights as the kernels take them, [features]."""

@@ -20,10 +20,10 @@ REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # the player whose Elo defines the scale,
 class RatedPlayer:
     """A player's fixed rating in one game: a line of ladder.csv."""
 
-    name: str  # as `ringrift match` takes it
+    name: str  # the player's name as given to `ringrift match`
     elo: int
-    margin: int  # half the 95 % interval of its distance from REFERENCE
-    is_rung: bool  # nets are rated against it
+    margin: int  # half-width of the 95 % confidence interval of its Elo difference from REFERENCE
+    is_rung: bool  # whether nets are rated against this player
 
 
 def _read_table() -> Mapping[str, Mapping[str, RatedPlayer]]:

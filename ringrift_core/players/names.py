@@ -96,7 +96,7 @@ def require_net_file(path: Path) -> Path:
 
 def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
     """Return the file of one of the EXPERTS. Versions share a file in games whose net has not been replaced."""
-    # A net that is replaced keeps the last version that had it in its file name.
+    # The file of a replaced net is named after the last version that used it. The current net has no suffix.
     versions = () if name == EXPERT else VERSIONED_EXPERTS[VERSIONED_EXPERTS.index(name) :]
     versioned_paths = (NETS_FOLDER / f"{key}{version.removeprefix(EXPERT)}.pth" for version in versions)
     return next((path for path in versioned_paths if path.exists()), NETS_FOLDER / f"{key}.pth")

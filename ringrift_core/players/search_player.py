@@ -15,7 +15,7 @@ from ringrift_core.search.search_limit import SearchLimit
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 
 SLOTS_MAX = 256  # games searched at once
-GPU_SLOTS_MAX = 512  # a GPU searches all games that a series plays at once
+GPU_SLOTS_MAX = 512  # large enough for a GPU to search all concurrent games of a series in one batch
 TIMED_SLOTS_MAX = 16  # timed searches may be long, and their trees large
 
 
@@ -57,7 +57,7 @@ class SearchPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """Search each game in `rows`, and return the chosen decisions, [k]."""
-        chosen = np.zeros(len(rows), np.int64)
+        decisions = np.zeros(len(rows), np.int64)
         for first in range(0, len(rows), self._slots_max):
             chunk = rows[first : first + self._slots_max]
             search = self._get_or_create_search(batch, len(chunk))
@@ -67,8 +67,8 @@ class SearchPlayer:
             if first == 0:
                 self.last_summary = summarize_root(search, roots, i=0, slot=0)
             is_early = is_in_first_turns(batch, chunk, self._drawn_turns)
-            chosen[first : first + self._slots_max] = np.where(is_early, roots.drawn, roots.best)
-        return chosen
+            decisions[first : first + self._slots_max] = np.where(is_early, roots.drawn, roots.best)
+        return decisions
 
     def _get_or_create_search(self, batch: GameBatch, games: int) -> BatchedSearch:
         search = self._search

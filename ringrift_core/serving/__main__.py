@@ -152,7 +152,7 @@ class MoveWorker:
 
 
 def warm_up(evaluators: EvaluatorCache) -> None:
-    """Handle one dummy request: it loads the kernels, for which the first callers would wait a second."""
+    """Handle a dummy request to load the kernels, which would otherwise delay the first callers by a second."""
     worker = MoveWorker(evaluators, io.BytesIO())
     spec = resolve_move_spec(WARM_UP_REQUEST, "move", None, monotonic()).model_dump_json().encode()
     worker.receive_request_bytes(b"0 move %d\n%s" % (len(spec), spec))

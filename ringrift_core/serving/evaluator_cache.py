@@ -18,7 +18,7 @@ from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.serving.move_request import ResolvedMoveRequest
 from ringrift_core.serving.schemas import ServedPlayer
 
-TRIAL_POSITIONS = 16
+TRIAL_POSITIONS = 16  # random positions on which a new net is checked for finite outputs
 
 InUse = Callable[[NetEvaluator], bool]  # whether a search still needs an evaluator
 
@@ -60,14 +60,16 @@ class EvaluatorCache:
         """
         checkpoint = parse_checkpoint(path, content, key)
         previous = self._loaded.get((key, CHAMPION))
-        old = previous.evaluator if previous is not None and isinstance(previous.evaluator, NetEvaluator) else None
-        if old is not None and old.net.arch == checkpoint.net.arch and not in_use(old):
-            evaluator = old
+        old_evaluator = (
+            previous.evaluator if previous is not None and isinstance(previous.evaluator, NetEvaluator) else None
+        )
+        if old_evaluator is not None and old_evaluator.net.arch == checkpoint.net.arch and not in_use(old_evaluator):
+            evaluator = old_evaluator
             _swap_net_or_restore(evaluator, checkpoint.net)
         else:
             evaluator = self._create_evaluator(checkpoint.net)
-            if old is not None:
-                self._retired.append(old)
+            if old_evaluator is not None:
+                self._retired.append(old_evaluator)
 
         self._loaded[key, CHAMPION] = NamedEvaluator(CHAMPION, checkpoint.sha256, evaluator, evaluator.batch)
         header = checkpoint.head

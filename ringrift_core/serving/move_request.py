@@ -21,13 +21,13 @@ WorkerTask = Literal["move", "analysis", "position", "web_game", "net"]  # "net"
 class ResolvedMoveRequest(BaseModel):
     """A move request with all defaults filled in."""
 
-    form: MoveRequest
+    form: MoveRequest  # the request as the caller sent it
     player: ServedPlayer
     evaluator: str  # CHAMPION, or a name for `load_evaluator`
     sims: int | None  # None: as many as fit into the time
     search: int = LEVEL_SEARCH  # the version of the search
     temperature: float | None = None  # the policy's temperature, for a level without a search
-    until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
+    until: float  # the search's deadline in time.monotonic(), which all processes of a machine share
 
 
 def may_use_champion(request: MoveRequest) -> bool:
@@ -43,13 +43,13 @@ def resolve_move_spec(
     Raises RulesError or UnservableRequestError if the player is not available.
     """
     key = request.key
-    until = now + (request.ms or MS_MAX) / 1000
+    deadline = now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
         level = find_level(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
         return ResolvedMoveRequest(
-            form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
+            form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=deadline
         )
 
     name = request.player
@@ -58,7 +58,7 @@ def resolve_move_spec(
     sims = default_sims if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
     return ResolvedMoveRequest(
-        form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until
+        form=request, player=player, evaluator=player.name, sims=sims, search=search, until=deadline
     )
 
 

@@ -29,7 +29,8 @@ from ringrift_core.serving.position_cache import copy_without_history
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # most plies that a response lists, by task
-# Callers get the simulations that they request, and an analysis has values for all its plies.
+# Without early stopping, callers get all the simulations that they request. An analysis searches a wider root, so that
+# every ply that it lists has a value.
 PUCT_SETTINGS = {"move": PuctSettings(early_stop=0), "analysis": PuctSettings(early_stop=0, root_width=0.25)}
 GROWTH_MAX = 8  # largest factor between two budgets of a timed search; cached evaluations make a run look too fast
 DIGITS = 4  # decimal places of probabilities
@@ -83,6 +84,7 @@ def compute_move(
     chosen = _choose_decision(result, spec)
     alternatives = [decision for decision in _top_decisions(result, CONSIDERED[task]) if decision != chosen]
     other_plies = [_build_considered_ply(start, result, decision) for decision in alternatives]
+
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
@@ -107,10 +109,11 @@ def _next_turn_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
 def _search_within_limit(
     game: Game, evaluator: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
 ) -> SearchSteps:
-    """Search with `sims` simulations, or if that is None with as many as fit. Without time, use the policy alone.
+    """Search with `sims` simulations or, if that is None, with as many as fit before the deadline `until`.
 
-    A search has to know its length in advance. So a search by time is repeated with more simulations while the time
-    left allows twice as many; the cache has the evaluations of the previous one.
+    A search needs its budget in advance. A timed search is therefore repeated with a larger budget, for as long as the
+    remaining time allows at least twice as many simulations. Each repeat reuses the cached evaluations. If no search
+    returns a result in time, the policy alone decides.
     """
     best_result = None
     budget = FIRST_SIMS if sims is None else sims
@@ -121,6 +124,8 @@ def _search_within_limit(
         is_proven = result is not None and result.sims < budget and max(result.values) == 1
         if result is not None and (best_result is None or result.sims > best_result.sims or is_proven):
             best_result = result
+
+        # Estimate from this search's speed how many simulations fit into the remaining time.
         affordable_sims = int(budget * (until - now) / max(now - started_at, ELAPSED_S_MIN))
         next_budget = min(schemas.SIMS_MAX, GROWTH_MAX * budget, affordable_sims)
         budget = next_budget if sims is None and next_budget >= 2 * budget and not is_proven else 0
@@ -159,6 +164,7 @@ def _build_considered_ply(
     game.advance()
     while not game.plies:  # the search has not got to the end of a recovery slide
         game.decide_legal(game.legal_decisions()[0])
+    # The played slide may end differently from the expected line. Report what was played.
     if played_game is not None and played_game.record[0] != game.record[0]:
         game = played_game
 

@@ -1,7 +1,7 @@
 """PositionCache: finds the position of a request by playing its plies.
 
-The next request of a game repeats the plies of the previous one. So the latest positions are cached by the digest
-of what has led to them, and only the new plies are played. That changes no response.
+Each request of a game repeats the plies of the previous one. Recent positions are therefore cached under a digest of
+their start and plies, so that only the new plies have to be played. The cache does not affect responses.
 """
 
 import hashlib
@@ -24,7 +24,7 @@ class PositionCache:
     """The positions of the latest requests."""
 
     def __init__(self) -> None:
-        self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # the latest last
+        self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # oldest first
 
     def replay_to_position(self, request: PositionRequest) -> Game:
         """Return a game at the position of a request, without its earlier plies.
@@ -55,7 +55,7 @@ class PositionCache:
             state = self._states.get(_position_key(start, plies[:prefix_length]))
             if state is not None:
                 game = Game(start.board, start.variant, state, None)
-                with suppress(RulesError):  # a replay from the start reports it with the number of the ply
+                with suppress(RulesError):  # the caller then replays from the start, which names the illegal ply
                     for text in plies[prefix_length:]:
                         game.play(text)
                     return game

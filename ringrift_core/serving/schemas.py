@@ -15,7 +15,7 @@ from ringrift_core.players.difficulty_levels import LevelName
 from ringrift_core.search.settings import NEWEST_SEARCH
 
 SIMS_MAX = 2000  # on the largest board such a search takes 40 MB
-MS_MAX = 30_000  # also ends the searches of requests that name no time
+MS_MAX = 30_000  # also the time limit of requests that do not set one
 PLIES_MAX = 5000  # long games on the largest board have a fifth of this
 PLY_CHARS_MAX = 4000  # a region that covers the largest board has fewer
 
@@ -107,7 +107,7 @@ class Ply(PlayApiModel):
 class ConsideredPly(Ply):
     """A ply that the player has considered."""
 
-    prior: float  # the share that the net gave it before any search
+    prior: float  # the net's probability for this ply, before any search
     visits: int
     chances: tuple[float, ...] | None  # each seat's win probability after the ply; None if it was not searched
     line: tuple[str, ...]  # the expected plies, beginning with this one
@@ -136,7 +136,7 @@ class MoveResponse(Continuation):
     game: str
     seat: int  # the seat that plays the ply
     ply: Ply
-    says: str  # what the ply does, to follow the name of the player
+    says: str  # describes the ply, as a phrase that follows the player's name
     chances: tuple[float, ...]  # each seat's win probability
     considered: tuple[ConsideredPly, ...]  # the chosen ply first, then by visits
     line: tuple[str, ...]  # the expected plies, beginning with the chosen one

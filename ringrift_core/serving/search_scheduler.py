@@ -24,7 +24,7 @@ from ringrift_core.serving.schemas import SIMS_MAX
 
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # a lane's number of slots, by its largest budget
 SMALL_CELLS = 100  # larger boards get fewer slots: their trees are larger, and their batches take longer
-LARGE_SHARE = 4  # divides the slots on those boards
+LARGE_SHARE = 4  # the number of slots is divided by this on larger boards
 # The cache holds this many full searches per slot, at 0.5 KB an evaluation. A game's next search reuses its last one.
 CACHED_SEARCHES = 4
 IDLE_S = 60.0  # a lane that is idle for this long frees its memory, and its net if that was replaced
@@ -61,7 +61,7 @@ FinishedSearches = list[tuple[int, SearchResult | None]]
 
 
 class _PendingSearch(NamedTuple):
-    number: int  # of the request
+    number: int  # identifies the request
     query: SearchQuery
 
 
@@ -143,7 +143,8 @@ class EvaluatorSearchPool:
         number, query = self._running.pop(slot)
         priors = self._search.prior(slot)
         branches = self._search.root_branches(slot)
-        sims = min(query.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free
+        # A proof can add visits without using simulations, so cap the count at the budget.
+        sims = min(query.sims, sum(branch.visits for branch in branches.values()))
         ids = roots.legal[i].tolist()
         values = roots.values[i].tolist()
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
@@ -174,14 +175,14 @@ class SearchScheduler:
 
     def enqueue_search(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
-        longest = min(limit for limit in SLOTS if limit >= query.sims)
+        lane_sims_max = min(limit for limit in SLOTS if limit >= query.sims)
         net = query.net
-        lane_key = _LaneKey(str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest)
+        lane_key = _LaneKey(str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, lane_sims_max)
         lane = self._lanes.get(lane_key)
         if lane is None:
-            lane = self._lanes[lane_key] = EvaluatorSearchPool(query, longest)
+            lane = self._lanes[lane_key] = EvaluatorSearchPool(query, lane_sims_max)
         if not lane.is_busy:
-            # An idle lane rejoins level with the busy ones, so it cannot save up time.
+            # A lane that was idle starts at the lowest running time of the busy lanes, so it cannot save up time.
             lane.used_s = min((other.used_s for other in self._lanes.values() if other.is_busy), default=0.0)
         lane.waiting.append(_PendingSearch(number, query))
 

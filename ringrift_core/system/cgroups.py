@@ -57,9 +57,9 @@ class CgroupStats:
 
 def read_cgroups(root: Path = FS_ROOT) -> list[CgroupStats]:
     """The group of this process and all groups above it, in each hierarchy; empty on systems without groups."""
-    top = "" if root == FS_ROOT else str(root)
-    mountinfo, cgroup = (_read_kernel_file(f"{top}/proc/self/{name}") for name in ("mountinfo", "cgroup"))
-    groups = (_read_cgroup_files(f"{top}{folder}") for folder in cgroup_folders(mountinfo, cgroup))
+    root_prefix = "" if root == FS_ROOT else str(root)
+    mountinfo, cgroup = (_read_kernel_file(f"{root_prefix}/proc/self/{name}") for name in ("mountinfo", "cgroup"))
+    groups = (_read_cgroup_files(f"{root_prefix}{folder}") for folder in cgroup_folders(mountinfo, cgroup))
     return [parse_cgroup(files) for files in groups if files]
 
 
@@ -88,20 +88,20 @@ def parse_cgroup(contents: Mapping[str, str]) -> CgroupStats:
     quota, period = [*files["cpu.max"].split(), "", ""][:2]
     quota_us = _parse_limit(quota) or _parse_limit(files["cpu.cfs_quota_us"])
     period_us = _parse_limit(period) or _parse_limit(files["cpu.cfs_period_us"])
-    usage = _parse_counters(files["cpu.stat"])
-    used_us = usage.get("usage_usec")
+    cpu_counters = _parse_counters(files["cpu.stat"])
+    used_us = cpu_counters.get("usage_usec")
     used_ns = _parse_limit(files["cpuacct.usage"])
-    throttled_us = usage.get("throttled_usec")
-    throttled_ns = usage.get("throttled_time")
+    throttled_us = cpu_counters.get("throttled_usec")
+    throttled_ns = cpu_counters.get("throttled_time")
 
-    memory = _parse_counters(files["memory.stat"])
+    memory_counters = _parse_counters(files["memory.stat"])
     limits = [
         _parse_limit(files["memory.max"]),
         _parse_limit(files["memory.limit_in_bytes"]),
-        memory.get("hierarchical_memory_limit"),  # version 1: covers groups above that a container cannot see
+        memory_counters.get("hierarchical_memory_limit"),  # version 1: includes ancestors that a container cannot see
     ]
     usages = (
-        current - sum(memory.get(kind, 0) for kind in kinds)
+        current - sum(memory_counters.get(kind, 0) for kind in kinds)
         for name, kinds in RECLAIMABLE.items()
         if (current := _parse_limit(files[name])) is not None
     )

@@ -1,8 +1,8 @@
 """Lowers the CPU priority of a process, also under Linux's autogroups.
 
-With autogroups the kernel first shares the CPU equally between sessions, and a nice value counts only within one. So
-computing children stay in their node's session (`process_group=0`, not `start_new_session`). A process that another
-program has given a session, as PyTorch's launcher does, lowers the priority of that session.
+With autogroups, the kernel first shares the CPU equally between sessions, and a nice value only counts within its
+session. Job processes therefore stay in their node's session (`process_group=0`, not `start_new_session`). If another
+program, such as PyTorch's launcher, gives a process its own session, the priority of that session is lowered too.
 """
 
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 
 NICE = 10  # jobs give way to everything else on the machine
 AUTOGROUP = Path("/proc/self/autogroup")
-RETRY_S = 0.1  # the kernel allows ordinary users one change in this time, on the whole machine
+RETRY_S = 0.1  # unprivileged users may change an autogroup only once per interval, across the whole machine
 ATTEMPTS = 30
 
 

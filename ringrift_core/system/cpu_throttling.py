@@ -68,7 +68,7 @@ def _quota_throttled_share(before: _CounterSample, now: _CounterSample) -> float
     if before.stopped_s is None or now.stopped_s is None:
         return None
     stopped_s = max(0.0, now.stopped_s - before.stopped_s)
-    ran_s = now.at - before.at  # where the CPU time of the group is not known: as if one process had run
+    ran_s = now.at - before.at  # if the group's CPU time is unknown, assume that one process ran throughout
     if before.used_s is not None and now.used_s is not None:
         ran_s = max(0.0, now.used_s - before.used_s)
     return stopped_s / (stopped_s + ran_s) if stopped_s else 0.0

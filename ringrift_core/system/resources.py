@@ -91,10 +91,10 @@ class CpuUtilizationMeter:
             used_s, cores = self._read_cpu_usage()
             if self._sample is not None:
                 previous_at, previous_used_s = self._sample
-                passed_s = now - previous_at
-                if passed_s < SAMPLE_INTERVAL_MIN_S:
+                elapsed_s = now - previous_at
+                if elapsed_s < SAMPLE_INTERVAL_MIN_S:
                     return self._percent
-                percent = 100 * (used_s - previous_used_s) / (passed_s * cores)
+                percent = 100 * (used_s - previous_used_s) / (elapsed_s * cores)
                 self._percent = min(100.0, max(0.0, percent))
             self._sample = (now, used_s)
             return self._percent

@@ -1,7 +1,7 @@
-"""`python -m p2p.doctor.gpu.bare_net SPEC_FILE`: computes a net alone on the GPU that this process sees.
+"""`python -m p2p.doctor.gpu.bare_net SPEC_FILE`: benchmarks a net alone on the GPU that this process sees.
 
-It runs as a job of a node would, and writes one report. The positions and samples are ready before the clock starts, so
-the speeds are what selfplay and training could reach at best. With `only_make` it writes a net with random weights.
+It runs like a node's job, and writes one report. The positions and samples are prepared before timing starts, so the
+speeds are upper bounds for selfplay and training. With `only_make`, it only writes a net with random weights.
 """
 
 import itertools
@@ -44,8 +44,9 @@ CALLERS = 3  # threads that feed the GPU with ready positions
 COMPARED = 64  # positions compared with the CPU's results; few, because the CPU is slow
 MEASURE_S = 2.0  # duration of each speed measurement
 WARMUP_CALLS = 3
-READY = 8  # batches that training uses in turn
-WEIGHT = 0.02  # standard deviation of weights that are zero in a new net: zeros would compute faster
+READY = 8  # number of preloaded batches that training cycles through
+# Standard deviation of the random values that replace a new net's all-zero weights, which would run faster.
+WEIGHT = 0.02
 
 
 def main() -> int:
@@ -146,8 +147,8 @@ def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, preci
 def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
     """Measure training in samples per second, by precision, on batches that are already on the GPU."""
     key = ConfigKey.parse(spec.game)
-    store = ShardReader((spec.shards,))
-    stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
+    reader = ShardReader((spec.shards,))
+    stream = SampleStream(reader, build_replay_window(reader, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
     with open_batch_feed(stream, BatchTensorBuilder(key, device), Rank(), 0, loaders=0) as feed:
         ready_batches = list(itertools.islice(feed, READY))
 

@@ -50,7 +50,7 @@ GAMES = 400  # heuristic games that serve as training data
 PASSES = 1000.0
 SAMPLES = 1 << 40
 STEPS = 1 << 30
-AUTO_BATCH = 512  # what the loop chooses where one GPU plays and learns
+AUTO_BATCH = 512  # the batch size that the loop chooses when one GPU runs both selfplay and training
 END_S = 1.0  # time for the driver to forget processes that have ended
 IDLE_PROBES = 8  # readings of each GPU's load before the benchmark starts
 IDLE_PROBE_S = 0.25  # interval between those readings
@@ -91,7 +91,7 @@ class BenchmarkTimeoutError(BenchmarkError):
 
 
 class GpuBenchmark:
-    """Measures the GPUs that `probe` finds; `announce` gets a line before each part."""
+    """Measures the GPUs that `probe` finds. `announce` is called with a message before each stage."""
 
     def __init__(
         self, settings: Settings, plan: GpuBenchmarkPlan, folder: Path, probe: GpuProbe, announce: Callable[[str], None]
@@ -109,28 +109,28 @@ class GpuBenchmark:
 
     async def run(self) -> GpuBenchmarkReport:
         """Measure everything; RingriftError when the preparations fail."""
-        before = [await asyncio.to_thread(self._probe.look)]
-        working = [gpu for gpu in before[0].devices if not gpu.trouble]
-        if not working:
-            return self._build_report((), explain_no_usable_gpu(before[0], self._probe.visible))
+        snapshots_before = [await asyncio.to_thread(self._probe.look)]
+        working_gpus = [gpu for gpu in snapshots_before[0].devices if not gpu.trouble]
+        if not working_gpus:
+            return self._build_report((), explain_no_usable_gpu(snapshots_before[0], self._probe.visible))
 
         # Sample the load before any job starts, to detect other programs on the GPUs.
         for _ in range(IDLE_PROBES):
             await asyncio.sleep(IDLE_PROBE_S)
-            before.append(await asyncio.to_thread(self._probe.look))
+            snapshots_before.append(await asyncio.to_thread(self._probe.look))
 
-        end = time.monotonic() + self._plan.total_s
-        all_reduce = await self.check_all_reduce(working)
+        deadline = time.monotonic() + self._plan.total_s
+        all_reduce = await self.check_all_reduce(working_gpus)
 
         outcome: ResultsByGpu | RingriftError
         async with (
-            self._open_launcher(self._plan.job_command) as jobs,
-            self._open_launcher(self._plan.net_command) as nets,
+            self._open_launcher(self._plan.job_command) as job_launcher,
+            self._open_launcher(self._plan.net_command) as net_launcher,
         ):
             monitoring = asyncio.create_task(self._load.run())
             try:
-                outcome = await self._run_all_stages(jobs, nets, working, end)
-            except RingriftError as error:  # raised below, because the launchers would wrap it into a group
+                outcome = await self._run_all_stages(job_launcher, net_launcher, working_gpus, deadline)
+            except RingriftError as error:  # raised below, or the launchers would wrap it in an ExceptionGroup
                 outcome = error
             finally:
                 monitoring.cancel()
@@ -138,16 +138,20 @@ class GpuBenchmark:
             raise outcome
 
         await asyncio.sleep(END_S)
-        after = await asyncio.to_thread(self._probe.look)
-        gpus = [build_gpu_measurement(gpu, before, after, outcome.get(gpu.uuid, {}), self._load) for gpu in working]
-        broken = [gpu for gpu in before[0].devices if gpu.trouble]
+        snapshot_after = await asyncio.to_thread(self._probe.look)
+        gpus = [
+            build_gpu_measurement(gpu, snapshots_before, snapshot_after, outcome.get(gpu.uuid, {}), self._load)
+            for gpu in working_gpus
+        ]
+        broken_gpus = [gpu for gpu in snapshots_before[0].devices if gpu.trouble]
         gpus += [
-            GpuMeasurement(index=gpu.index, name=gpu.name, uuid=gpu.uuid, net=broken_gpu_result(gpu)) for gpu in broken
+            GpuMeasurement(index=gpu.index, name=gpu.name, uuid=gpu.uuid, net=broken_gpu_result(gpu))
+            for gpu in broken_gpus
         ]
         return self._build_report(tuple(gpus)).model_copy(update={"all_reduce": all_reduce})
 
     async def check_all_reduce(self, gpus: Sequence[Gpu]) -> AllReduceResult | None:
-        """Run one collective on these GPUs. Return None if a run could not use more than one of them."""
+        """Run one all-reduce on these GPUs. Return None if training could not use more than one of them."""
         whole_gpus = [gpu for gpu in gpus if cuda_device_id(gpu).startswith(WHOLE_GPU_PREFIX)]
         count = len(whole_gpus)
         if count < 2:
@@ -178,8 +182,8 @@ class GpuBenchmark:
         self._announce(f"2 of 5: measuring the net alone, at most {net_s:.0f} s")
         net_results = await asyncio.gather(*(self._benchmark_net_alone(nets, gpu, sha256, net_s) for gpu in gpus))
 
-        usable = [gpu for gpu, net in zip(gpus, net_results, strict=True) if not net.trouble]
-        job_results = await self._run_jobs(jobs, usable, sha256) if usable else {}
+        usable_gpus = [gpu for gpu, net in zip(gpus, net_results, strict=True) if not net.trouble]
+        job_results = await self._run_jobs(jobs, usable_gpus, sha256) if usable_gpus else {}
         return {
             gpu.uuid: {"net": net, **job_results.get(gpu.uuid, {})} for gpu, net in zip(gpus, net_results, strict=True)
         }
@@ -209,14 +213,15 @@ class GpuBenchmark:
 
     async def _generate_games_and_net(self, jobs: LocalLauncher, nets: LocalLauncher) -> str:
         """Play games for training and make a net; returns its digest."""
-        games = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
+        selfplay_task = SelfplayTask(game=self._plan.game, model="heuristic", games=GAMES, sims=0)
         games_process = await jobs.start(
-            await self._host.prepare_launch_request(build_benchmark_job("games", games), 1)
+            await self._host.prepare_launch_request(build_benchmark_job("games", selfplay_task), 1)
         )
         net_process = await nets.start(self._build_bare_net_launch("make", only_make=True))
         net_report = await self._wait_for_final_report(net_process, self._plan.begin_s)
         sha256 = str(net_report["sha256"])
-        await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))  # selfplay uses both
+        # Selfplay switches between the two copies when memory growth is measured.
+        await asyncio.to_thread(shutil.copy, self._random_net_path, self._folder.net(sha256))
         games_report = await self._wait_for_final_report(games_process, self._plan.begin_s)
         self._decisions_per_game = float(str(games_report["decisions"])) / GAMES
         return sha256
@@ -310,12 +315,12 @@ class GpuBenchmark:
         )
 
     async def _run_jobs(self, launcher: LocalLauncher, gpus: Sequence[Gpu], sha256: str) -> "ResultsByGpu":
-        await asyncio.sleep(END_S)  # the grants must not count the bare net's load and memory
-        jobs = BenchmarkJobRunner(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
+        await asyncio.sleep(END_S)  # the GPU allocator must not count the bare net's load and memory
+        runner = BenchmarkJobRunner(self._host, launcher, lambda: tuple(map(self._load.latest_reading, gpus)))
         try:
-            return await self._measure_jobs(jobs, sha256)
+            return await self._measure_jobs(runner, sha256)
         finally:
-            await jobs.close()
+            await runner.close()
 
     async def _measure_jobs(self, jobs: BenchmarkJobRunner, sha256: str) -> "ResultsByGpu":
         """Measure selfplay alone, both kinds of job together, and training alone.
@@ -341,7 +346,7 @@ class GpuBenchmark:
         await jobs.wait_until_jobs_satisfy("training", lambda monitor: monitor.is_computing, deadline)
         growth.append(await meter.measure_memory_growth(nets, plan.net_changes))
         measurements = (meter.measure_job_throughput(kind, plan.measure_s) for kind in ("selfplay", "training"))
-        together = await asyncio.gather(*measurements)
+        shared_throughputs = await asyncio.gather(*measurements)
 
         self._announce("5 of 5: measuring training alone")
         await jobs.stop_selfplay()
@@ -350,7 +355,7 @@ class GpuBenchmark:
         def sharing(uuid: str) -> GpuSharingResult | None:
             if self._settings.uses_slurm:  # Slurm gives each job its own GPUs
                 return None
-            shared_selfplay, shared_training = (work[uuid] for work in together)
+            shared_selfplay, shared_training = (throughputs[uuid] for throughputs in shared_throughputs)
             alone_per_s = training[uuid].per_s
             return GpuSharingResult(
                 selfplay=shared_selfplay,

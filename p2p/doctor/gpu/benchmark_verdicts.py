@@ -12,7 +12,7 @@ SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
 TRAINING_BUSY = 0.7
 # Allowed error of a probability. With the bundled nets, bf16 differs by up to 0.012 on a CPU.
 TOLERANCES = {"fp32": 0.01, "bf16": 0.05, "fp16": 0.05}
-FASTER = 1.1  # another precision is worth a line if it is faster by this factor
+FASTER = 1.1  # another precision is reported if it is faster by this factor
 FP16_FASTER = 1.25  # the same for fp16, which tuning chooses only for a clear gain
 FOREIGN_LOAD = 0.05  # share of the time in which other programs may compute
 FOREIGN_BYTES = 500_000_000  # GPU memory that another program may use
@@ -21,8 +21,8 @@ HOT_SHARE = 0.1  # share of the time in which heat may throttle a GPU
 CORES_BUSY = 0.7  # a job that uses less of its core is waiting for something else
 MACHINE_BUSY = 0.9  # share of all cores: above it the jobs wait for cores
 TRAINING_SHARE_MIN = 0.8  # share of its speed that training must keep beside selfplay
-BUSY_MIN = 0.9
-SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more of its speed beside a slow run has not yielded
+BUSY_MIN = 0.9  # minimum utilization of a GPU that selfplay and training share
+SELFPLAY_SHARE_MAX = 0.2  # selfplay that keeps more than this share of its speed is not yielding to training
 MB = 1_000_000
 GROWTH_BYTES_MAX = 5 * MB  # per net and process; a process plays with up to 40 nets
 REPORT_BUG = "rerun the test with --json, and include the output in a bug report"
@@ -104,12 +104,13 @@ def assess_gpu_matches_cpu(name: str, gpu: GpuMeasurement) -> Condition:
 
 def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Condition:
     """Whether selfplay keeps the GPU busy."""
-    work = gpu.selfplay
-    if work.trouble:
-        return fail(name, work.trouble, "selfplay could not be measured; fix this error and rerun the test")
+    throughput = gpu.selfplay
+    if throughput.trouble:
+        return fail(name, throughput.trouble, "selfplay could not be measured; fix this error and rerun the test")
     text = (
-        f"{format_utilization(work, busy)} with {format_job_count(work.jobs)}: {work.per_s:,.0f} positions/s, "
-        f"{work.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
+        f"{format_utilization(throughput, busy)} with {format_job_count(throughput.jobs)}: "
+        f"{throughput.per_s:,.0f} positions/s, "
+        f"{throughput.games_per_h or 0:,.0f} games/h (the net alone: {gpu.net.best_positions_per_s:,.0f} positions/s)"
     )
     if busy < SELFPLAY_BUSY:
         return fail(name, text, f"at least {SELFPLAY_BUSY:.0%} is expected; the next line explains why")
@@ -118,57 +119,62 @@ def assess_selfplay_gpu_use(name: str, gpu: GpuMeasurement, busy: float) -> Cond
 
 def explain_gpu_underuse(name: str, gpu: GpuMeasurement, busy: float, report: GpuBenchmarkReport) -> Condition:
     """Explain why selfplay does not keep a GPU busy."""
-    work = gpu.selfplay
+    throughput = gpu.selfplay
     usable_gpus = sum(not device.net.trouble for device in report.gpus)
     cores_per_gpu = max(1, report.cores // usable_gpus)
     jobs_wanted = cores_per_gpu if report.slots is None else min(report.slots, cores_per_gpu)
-    jobs = format_job_count(work.jobs)
+    jobs = format_job_count(throughput.jobs)
 
-    if work.jobs < jobs_wanted and work.limit != "load":
+    if throughput.jobs < jobs_wanted and throughput.limit != "load":
         return explain_few_selfplay_jobs(name, gpu, jobs_wanted)
     if jobs_wanted < cores_per_gpu:
         limit = f"only {jobs} may use the GPU (jobs.gpu_slots_per_device is {report.slots})"
         text = f"{limit}, but {cores_per_gpu} cores are free"
         return fail(name, text, "set jobs.gpu_slots_per_device to auto")
-    if work.cores_busy < CORES_BUSY * work.jobs and work.machine_busy_share >= MACHINE_BUSY:
-        text = f"other programs are using the cores: {jobs} had only {work.cores_busy:.1f} of {report.cores} cores"
+    if throughput.cores_busy < CORES_BUSY * throughput.jobs and throughput.machine_busy_share >= MACHINE_BUSY:
+        text = (
+            f"other programs are using the cores: {jobs} had only {throughput.cores_busy:.1f} of {report.cores} cores"
+        )
         return fail(name, text, "stop the other programs and repeat the test")
-    if work.cores_busy < CORES_BUSY * work.jobs:
-        text = f"cause unclear: {jobs} used only {work.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
+    if throughput.cores_busy < CORES_BUSY * throughput.jobs:
+        text = f"cause unclear: {jobs} used only {throughput.cores_busy:.1f} cores while the GPU was {busy:.0%} busy"
         return fail(name, text, REPORT_BUG)
-    if work.jobs < jobs_wanted:
+    if throughput.jobs < jobs_wanted:
         text = f"only {jobs} of {jobs_wanted} had started; a node keeps adding jobs until the GPU is full"
         return fail(name, text, "run `ringrift-p2p doctor` beside a running node to see the GPU's load")
 
     # Every allowed job runs and uses its core. Extrapolate linearly to the load that would pass.
-    cores_needed = ceil(work.jobs * SELFPLAY_BUSY / max(busy, 0.01))
+    cores_needed = ceil(throughput.jobs * SELFPLAY_BUSY / max(busy, 0.01))
     text = f"{cores_per_gpu} cores are not enough for this GPU: a {report.size} net needs about {cores_needed}"
     return fail(name, text, "use more cores per GPU, or a larger net: `ringrift net new` can grow your current one")
 
 
 def explain_few_selfplay_jobs(name: str, gpu: GpuMeasurement, wanted: int) -> Condition:
     """Explain why fewer selfplay jobs ran than the cores and the settings allow."""
-    enough = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
+    capacity_text = f"is enough for {format_job_count(gpu.selfplay.jobs)}, not for {wanted}"
     if gpu.selfplay.limit == "exclusive":
         text = "the GPU's compute mode allows only one process"
         return fail(name, text, f"run `sudo nvidia-smi -i {gpu.index} -c DEFAULT`")
     if gpu.selfplay.limit == "host_memory":
-        return fail(name, f"this machine's memory {enough}", "add memory, or raise the container's limit")
+        return fail(name, f"this machine's memory {capacity_text}", "add memory, or raise the container's limit")
     free = "unknown" if gpu.memory_free_bytes is None else f"{gpu.memory_free_bytes / GB:.1f} GB"
-    return fail(name, f"free GPU memory ({free}) {enough}", "stop other programs that use GPU memory")
+    return fail(name, f"free GPU memory ({free}) {capacity_text}", "stop other programs that use GPU memory")
 
 
 def assess_training_gpu_use(name: str, gpu: GpuMeasurement, report: GpuBenchmarkReport) -> Condition:
     """Whether training keeps the GPU busy."""
-    work = gpu.training
-    bare = gpu.net.best_samples_per_s
-    if work.trouble:
-        return fail(name, work.trouble, "training could not be measured; fix this error and rerun the test")
-    busy = estimate_utilization(work, bare)
-    text = f"{format_utilization(work, busy)}: {work.per_s:,.0f} samples/s (the net alone: {bare:,.0f} samples/s)"
+    throughput = gpu.training
+    bare_per_s = gpu.net.best_samples_per_s
+    if throughput.trouble:
+        return fail(name, throughput.trouble, "training could not be measured; fix this error and rerun the test")
+    busy = estimate_utilization(throughput, bare_per_s)
+    text = (
+        f"{format_utilization(throughput, busy)}: {throughput.per_s:,.0f} samples/s "
+        f"(the net alone: {bare_per_s:,.0f} samples/s)"
+    )
     if busy < TRAINING_BUSY:
         advice = f"raise training.batch_size (it is {report.batch})"
-        if work.cores_busy >= CORES_BUSY * report.threads:  # it waits for samples, which its cores prepare
+        if throughput.cores_busy >= CORES_BUSY * report.threads:  # it waits for samples, which its cores prepare
             advice = f"set training.threads above {report.threads}, so that more cores prepare samples"
         return fail(name, text, f"at least {TRAINING_BUSY:.0%} is expected: {advice}")
     return ok(name, text)
@@ -182,11 +188,13 @@ def warn_if_fp32_is_slower(name: str, gpu: GpuMeasurement, report: GpuBenchmarkR
         ("training", report.precision, gpu.net.samples_per_s, "set training.precision to auto"),
     ):
         fp32 = speeds.get("fp32", 0.0)
-        reduced = "fp16" if speeds.get("fp16", 0.0) > FP16_FASTER * max(fp32, speeds.get("bf16", 0.0)) else "bf16"
-        speed = speeds.get(reduced, 0.0)
+        half_precision = (
+            "fp16" if speeds.get("fp16", 0.0) > FP16_FASTER * max(fp32, speeds.get("bf16", 0.0)) else "bf16"
+        )
+        speed = speeds.get(half_precision, 0.0)
         if precision == "fp32" and speed > FASTER * fp32 > 0:
             unit = "positions" if kind == "selfplay" else "samples"
-            faster = f"{reduced} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
+            faster = f"{half_precision} is {speed / fp32:.1f} times as fast ({speed:,.0f}/s)"
             yield fail(name, f"{kind} uses fp32 ({fp32:,.0f} {unit}/s), but {faster}", advice)
 
 

@@ -38,9 +38,9 @@ class BenchmarkJobRunner:
         self._readers: list[asyncio.Task[None]] = []
 
     async def start_selfplay(self, task: SelfplayTask, cores: int) -> None:
-        """Offer the pool a process for each core with a GPU slot; it launches as many as it has use for."""
-        gpus = len(self.gpus())
-        for number in range(min(cores, gpus * jobs_per_gpu_max(cores, gpus, self._host.settings))):
+        """Submit a selfplay job for each core that has a GPU slot. The pool decides how many of them run."""
+        gpu_count = len(self.gpus())
+        for number in range(min(cores, gpu_count * jobs_per_gpu_max(cores, gpu_count, self._host.settings))):
             job = build_benchmark_job(f"selfplay-{number}", task)
             launch = await self._host.prepare_launch_request(job, 1, cuda_device_id(self.gpus()[0]))
             # compiling would stall the job and change its memory in the middle of a measurement
@@ -49,7 +49,7 @@ class BenchmarkJobRunner:
             self._start_monitor(task.kind, child)
 
     async def start_training(self, task: TrainingTask, size: str, cores: int) -> None:
-        """Start a run on each GPU on which selfplay can free capacity for one; its net has this `size`."""
+        """Start a training run on each GPU on which selfplay can make room for one. `size` is the net's size."""
 
         async def start(name: str) -> None:
             if granted := await self._grants.acquire(name, task, size, devices=1):
@@ -61,13 +61,13 @@ class BenchmarkJobRunner:
 
     def jobs_on_gpu(self, kind: str) -> list[JobMonitor]:
         """The jobs of a kind that have a GPU, or had one when they failed."""
-        return [job for job in self._monitors if job.kind == kind and job.gpu_uuid]
+        return [monitor for monitor in self._monitors if monitor.kind == kind and monitor.gpu_uuid]
 
     async def wait_until_jobs_satisfy(
         self, kind: str, condition: Callable[[JobMonitor], bool], deadline: float
     ) -> bool:
         """Wait until all running jobs of a kind meet a condition; False if the monotonic deadline comes first."""
-        while not all(job.ending is not None or condition(job) for job in self.jobs_on_gpu(kind)):
+        while not all(monitor.ending is not None or condition(monitor) for monitor in self.jobs_on_gpu(kind)):
             if time.monotonic() >= deadline:
                 return False
             await asyncio.sleep(POLL_S)
@@ -97,21 +97,21 @@ class BenchmarkJobRunner:
 
     async def switch_selfplay_nets(self, nets: Sequence[Path], deadline: float) -> bool:
         """Give each selfplay job the next of `nets`; False if one has not reported progress with it in time."""
-        changes = {job.child.name: job.net_changes + 1 for job in self.jobs_on_gpu("selfplay")}
-        for name, number in changes.items():
+        expected_changes = {job.child.name: job.net_changes + 1 for job in self.jobs_on_gpu("selfplay")}
+        for name, number in expected_changes.items():
             await asyncio.to_thread(repoint_symlink, self._host.folder.job(name) / LINK_FILE, nets[number % len(nets)])
         return await self.wait_until_jobs_satisfy(
-            "selfplay", lambda job: job.net_changes >= changes.get(job.child.name, 0), deadline
+            "selfplay", lambda job: job.net_changes >= expected_changes.get(job.child.name, 0), deadline
         )
 
     async def stop_selfplay(self) -> None:
         """End all selfplay, including that on standby."""
-        await self._stop(job for job in self._monitors if job.kind == "selfplay")
+        await self._stop(monitor for monitor in self._monitors if monitor.kind == "selfplay")
 
     async def _stop(self, monitors: Iterable[JobMonitor]) -> None:
         stopping = list(monitors)
-        self._monitors = [job for job in self._monitors if job not in stopping]
-        await asyncio.gather(*(job.child.stop(0.0) for job in stopping))
+        self._monitors = [monitor for monitor in self._monitors if monitor not in stopping]
+        await asyncio.gather(*(monitor.child.stop(0.0) for monitor in stopping))
 
     async def close(self) -> None:
         """End all jobs."""

@@ -22,13 +22,13 @@ class JobMonitor:
     kind: str
     child: JobProcess
     grants: GpuAllocator | None = None  # the allocator that checks the job's device reports
-    device: str = ""  # where its net computed
+    device: str = ""  # the device on which the job's net has run
     ending: JobExit | None = None
     reports: list[tuple[float, JobMessage]] = field(default_factory=list)  # monotonic seconds and progress
     last: JobMessage = field(default_factory=dict)
     net_changes: int = 0  # net switches after which the job has reported progress
     _nets_loaded: int = 0
-    _last_uuid: str = ""  # outlasts the grant of a job that has failed
+    _last_uuid: str = ""  # remembers the GPU of a failed job after its grant has ended
 
     async def read_reports(self) -> None:
         """Read the job's reports until it ends."""
@@ -52,7 +52,7 @@ class JobMonitor:
 
     @property
     def gpu_uuid(self) -> str:
-        """The GPU that it was granted; "" on standby."""
+        """The UUID of the GPU that the job was granted; "" while it is on standby."""
         if self.grants is not None and (granted := self.grants.granted_gpus(self.child.name)):
             self._last_uuid = granted[0].uuid
         return self._last_uuid
@@ -67,8 +67,8 @@ class JobMonitor:
         slots = [read_report_counter(report, "slots") for _, report in self.reports]
         reports_before = sum(reported_at < since for reported_at, _ in self.reports)
         # Batches grow only after the report that announces it, so the last report before `since` counts as new.
-        earlier = slots[:reports_before][:-1]
-        return not earlier or max(slots) > max(earlier)
+        earlier_slots = slots[:reports_before][:-1]
+        return not earlier_slots or max(slots) > max(earlier_slots)
 
     def can_compute_rates(self, since: float) -> bool:
         """Whether the job has reported at least twice after the time `since`."""
@@ -79,10 +79,10 @@ class JobMonitor:
         reports = [(reported_at, report) for reported_at, report in self.reports if since <= reported_at <= until]
         if len(reports) < 2:
             return dict.fromkeys(COUNTS[self.kind], 0.0)
-        began, first = reports[0]
-        ended, last = reports[-1]
+        first_at, first = reports[0]
+        last_at, last = reports[-1]
         return {
-            name: (read_report_counter(last, name) - read_report_counter(first, name)) / (ended - began)
+            name: (read_report_counter(last, name) - read_report_counter(first, name)) / (last_at - first_at)
             for name in COUNTS[self.kind]
         }
 
@@ -105,7 +105,7 @@ class GpuLoadMonitor:
     """Samples the load and the heat of all GPUs while jobs compute on them."""
 
     def __init__(self, probe: Callable[[], GpuSnapshot]) -> None:
-        """`probe` may block."""
+        """Sample the GPUs with `probe`, which runs in a thread and may block."""
         self._probe = probe
         self._samples: list[GpuReading] = []
 

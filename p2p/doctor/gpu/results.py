@@ -11,7 +11,7 @@ JobLimit = Literal["exclusive", "gpu_memory", "host_memory", "load"]
 
 
 class NetBenchmarkSpec(FactModel):
-    """What bare_net.py is to do, as JSON in the file that it gets."""
+    """The input of bare_net.py, passed as a JSON file."""
 
     game: str
     size: str
@@ -43,7 +43,7 @@ class NetBenchmarkResult(FactModel):
 
 
 class AllReduceSpec(FactModel):
-    """What all_reduce.py is to do, as JSON in the file that it gets."""
+    """The input of all_reduce.py, passed as a JSON file."""
 
     ranks: int
     device: Literal["cuda", "cpu"] = "cuda"
@@ -122,6 +122,6 @@ class GpuBenchmarkReport(FactModel):
     batch: int = 256  # samples in a training step
     threads: int = 1  # processes of a training run, which prepare its samples
     precision: str = "auto"  # the value of `training.precision`
-    choices: str = ""  # folder with the settings that were fastest for each net, which jobs use
+    choices: str = ""  # folder in which autotuning stores the fastest settings for each net
     gpus: tuple[GpuMeasurement, ...] = ()
     all_reduce: AllReduceResult | None = None  # None with fewer than two whole GPUs

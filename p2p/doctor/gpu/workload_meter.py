@@ -33,7 +33,7 @@ class WorkloadMeter:
     async def measure_job_throughput(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
         meter = CpuUtilizationMeter()
-        meter.busy_percent()
+        meter.busy_percent()  # the first call only starts the measurement
         since = time.monotonic()
         cpu_before_s = {job: job.child.usage().cpu_s for job in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
@@ -47,11 +47,11 @@ class WorkloadMeter:
             monitors = [job for job in cpu_before_s if job.gpu_uuid == gpu.uuid]
             rates = [job.progress_rates(since, until) for job in monitors]
             used_s = sum(job.child.usage().cpu_s - cpu_before_s[job] for job in monitors)
-            decisions = sum(rate.get("decisions", 0.0) for rate in rates)
+            decisions_per_s = sum(rate.get("decisions", 0.0) for rate in rates)
             throughputs[gpu.uuid] = JobThroughput(
                 jobs=len(monitors),
                 per_s=round(sum(rate["judged"] if is_selfplay else self.batch * rate["step"] for rate in rates), 1),
-                games_per_h=round(3600 * decisions / self.decisions_per_game) if is_selfplay else None,
+                games_per_h=round(3600 * decisions_per_s / self.decisions_per_game) if is_selfplay else None,
                 busy_share=self.load.utilization(gpu.uuid, since, until),
                 cores_busy=round(used_s / (until - since), 2),
                 machine_busy_share=machine_busy,
@@ -61,36 +61,40 @@ class WorkloadMeter:
         return throughputs
 
     async def measure_memory_growth(self, nets: Sequence[Path], changes: int) -> dict[str, int | None]:
-        """Change selfplay's net several times; returns the bytes that each change takes.
+        """Switch selfplay's net several times, and return the growth of each GPU's memory use per switch.
 
         Larger batches take memory too, so the count starts over while a job is still adding games.
         """
         jobs = self.jobs
         deadline = time.monotonic() + self.limit_s
         since = time.monotonic()
-        done = 0
-        skipped = 0
+        counted_changes = 0
+        skipped_changes = 0
         free_bytes = {gpu.uuid: [gpu.memory_free_bytes] for gpu in jobs.gpus()}
-        while done < changes and jobs.jobs_on_gpu("selfplay") and await jobs.switch_selfplay_nets(nets, deadline):
-            done += 1
+        while (
+            counted_changes < changes
+            and jobs.jobs_on_gpu("selfplay")
+            and await jobs.switch_selfplay_nets(nets, deadline)
+        ):
+            counted_changes += 1
             if any(monitor.has_batch_grown(since) for monitor in jobs.jobs_on_gpu("selfplay")):
                 since = time.monotonic()
-                skipped += done
-                done = 0
+                skipped_changes += counted_changes
+                counted_changes = 0
             for gpu in jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
-        self.net_changes += done
-        return {uuid: memory_growth_per_net_swap(readings, skipped) for uuid, readings in free_bytes.items()}
+        self.net_changes += counted_changes
+        return {uuid: memory_growth_per_net_swap(readings, skipped_changes) for uuid, readings in free_bytes.items()}
 
 
 def memory_growth_per_net_swap(free_bytes: Sequence[int | None], skipped: int = 0) -> int | None:
-    """The median rise of the peak usage after the first `skipped` changes; None with too few readings.
+    """Return the median growth of peak memory use per change of net, or None if there are too few readings.
 
-    The median ignores single allocations. The peak ignores paused jobs, which return their cached memory with each net
-    and take it again when they resume.
+    The first `skipped` changes are ignored. The median filters out one-off allocations. Using the peak filters out
+    paused jobs, which release their cached memory at each change and allocate it again when they resume.
     """
-    lowest = accumulate((reading for reading in free_bytes if reading is not None), min)
-    drops = [before - after for before, after in pairwise(lowest)][skipped:]
+    lowest_free_bytes = accumulate((reading for reading in free_bytes if reading is not None), min)
+    drops = [before - after for before, after in pairwise(lowest_free_bytes)][skipped:]
     return median_low(drops) if len(drops) >= 2 else None
 
 

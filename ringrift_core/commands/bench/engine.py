@@ -37,10 +37,10 @@ class EngineBenchResult:
 
 
 def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, runs: int = RUNS) -> EngineBenchResult:
-    """Play the same random games on one core and on all, alternating; medians over `runs` of each.
+    """Time the same random games on one core and on all cores in turn, and report the medians of `runs` runs.
 
-    Plies are counted as in the reference engine: every recorded one, bookkeeping included. The checksum depends on the
-    game, `games` and `seed` only.
+    As in the reference engine, every recorded ply counts, including bookkeeping plies. The checksum depends only on the
+    configuration, `games` and `seed`.
     """
     count = GAMES[key.board_type] if games is None else games
     if count < 1 or runs < 1:
@@ -50,11 +50,11 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     cores = min(int(numba.config.NUMBA_NUM_THREADS), usable_cores())
     _time_random_games(key, min(count, 2 * cores), seed)  # compile or load, and start the threads
 
-    times: dict[int, list[float]] = {1: [], cores: []}
+    durations_by_threads: dict[int, list[float]] = {1: [], cores: []}
     checksums = set()
     plies = 0
     for _ in range(runs):
-        for threads, durations in times.items():
+        for threads, durations in durations_by_threads.items():
             numba.set_num_threads(threads)
             batch, elapsed_s = _time_random_games(key, count, seed)
             durations.append(elapsed_s)
@@ -65,9 +65,9 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     assert len(checksums) == 1, "the games depend on the number of threads"
     return EngineBenchResult(
         game=str(key),
-        plies_per_s_per_core=round(plies / median(times[1])),
-        plies_per_s_all_cores=round(plies / median(times[cores])),
-        games_per_s_per_core=round(count / median(times[1]), 1),
+        plies_per_s_per_core=round(plies / median(durations_by_threads[1])),
+        plies_per_s_all_cores=round(plies / median(durations_by_threads[cores])),
+        games_per_s_per_core=round(count / median(durations_by_threads[1]), 1),
         cores=cores,
         plies=plies,
         games=count,
@@ -85,7 +85,7 @@ def _time_random_games(key: ConfigKey, count: int, seed: int) -> tuple[GameBatch
 
 
 def final_state_checksum(batch: GameBatch) -> str:
-    """16 hex digits over the final state hashes, in game order."""
+    """Return a checksum of the games' final state hashes, as 16 hex digits."""
     return hashlib.sha256(batch.hashes().astype("<i8").tobytes()).hexdigest()[:16]
 
 

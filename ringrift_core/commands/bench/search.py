@@ -52,12 +52,15 @@ def bench_search(game: str, model: str, sims: list[int], slots: int, seed: int) 
     key = ConfigKey.parse(game)
     evaluator = load_evaluator(model, key)
     measure_search(key, TimedEvaluator(evaluator.evaluator), 1, 1, seed)  # the first calls of kernels and nets are slow
-    results = [asdict(measure_search(key, TimedEvaluator(evaluator.evaluator), number, slots, seed)) for number in sims]
+    results = [
+        asdict(measure_search(key, TimedEvaluator(evaluator.evaluator), sim_count, slots, seed)) for sim_count in sims
+    ]
     return {"game": game, "judge": evaluator.name, "slots": slots, "results": results, "cpu": cpu_name()}
 
 
 def measure_search(key: ConfigKey, evaluator: TimedEvaluator, sims: int, slots: int, seed: int) -> SearchBenchResult:
     """Measure one search in each of `slots` positions, with an empty cache."""
+    # Start twice as many games as needed, since some may end during the random plies.
     batch = GameBatch.start(key, 2 * slots)
     batch.play_random(np.random.default_rng(seed).integers(1, 1 << 30, 2 * slots), PLIES)
     batch.advance()

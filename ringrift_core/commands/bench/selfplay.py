@@ -29,7 +29,7 @@ from ringrift_core.text_normalization import normalize_keyword
 Batch = TypeVar("Batch")
 
 RECORDED_BATCHES = 8  # batches recorded for the bare forward passes
-RECORD_EVERY = 40  # ticks between them
+RECORD_EVERY = 40  # evaluator calls between two recorded batches
 OPENING_MAX = 60  # most random opening decisions, so that the games are at different stages from the start
 
 
@@ -41,9 +41,10 @@ class SelfplayBenchResult:
     precision: str
     slots: int
     judged_per_s: float  # positions per second in selfplay
-    forward_per_s: float  # positions per second in bare forward passes with the legal gather, on encoded batches
+    # Positions per second in bare forward passes on encoded batches, including gathering the legal logits.
+    forward_per_s: float
     evaluate_per_s: float  # positions per second in the evaluator: encoding, forward pass and reading back
-    share_of_forward: float  # median over the runs of selfplay / mean of the bare forwards before and after
+    share_of_forward: float  # median ratio of selfplay's speed to that of the bare forward passes
     share_of_evaluate: float
     batch_fill: float
     cached_share: float
@@ -83,47 +84,47 @@ def bench_selfplay(game: str, archs: list[str], sims: int, seconds: float, runs:
 
 
 def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, seed: int) -> SelfplayBenchResult:
-    """Measure one net: bare forward, selfplay, bare forward, selfplay, ..."""
+    """Measure one net, alternating between selfplay and the baselines: the bare net and its evaluator."""
     net = Net(key, arch, NET_VERSION)
     evaluator = make_evaluator(net, choose_device("auto"))
     recorder = BatchRecordingEvaluator(evaluator, [])
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX)
     selfplay = Selfplay(key, [recorder], settings, slots=evaluator.batch, seed=seed)
-    playing = selfplay.play(itertools.count())
+    selfplay_steps = selfplay.play(itertools.count())
 
     # Record real batches for the baselines.
     while len(recorder.batches) < RECORDED_BATCHES:
-        next(playing)
+        next(selfplay_steps)
     inputs = [NetInputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
     sizes = [len(positions) for positions in recorder.batches]
 
     # Measure the baselines before and after each run of selfplay.
     evaluator.traffic = EvaluationCounters()
-    before = _read_counters(selfplay)
-    rates: list[float] = []
-    bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
-    forwards = [_measure_positions_per_s(bare, inputs, sizes, seconds)]
-    evaluates = [_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
+    counters_before = _read_counters(selfplay)
+    selfplay_rates: list[float] = []
+    bare_net = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
+    forward_rates = [_measure_positions_per_s(bare_net, inputs, sizes, seconds)]
+    evaluator_rates = [_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
-        rate, elapsed_s = _time_selfplay(playing, selfplay, seconds)
-        rates.append(rate)
+        rate, elapsed_s = _time_selfplay(selfplay_steps, selfplay, seconds)
+        selfplay_rates.append(rate)
         played_s += elapsed_s
-        forwards.append(_measure_positions_per_s(bare, inputs, sizes, seconds))
-        evaluates.append(_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
+        forward_rates.append(_measure_positions_per_s(bare_net, inputs, sizes, seconds))
+        evaluator_rates.append(_measure_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
 
-    counts = [end - start for start, end in zip(before, _read_counters(selfplay), strict=True)]
+    counts = [end - start for start, end in zip(counters_before, _read_counters(selfplay), strict=True)]
     decisions, distinct, cached, positions = counts
     traffic = evaluator.traffic
     return SelfplayBenchResult(
         arch=arch,
         precision=str(evaluator.dtype).removeprefix("torch."),
         slots=evaluator.batch,
-        judged_per_s=round(median(rates), 1),
-        forward_per_s=round(median(forwards), 1),
-        evaluate_per_s=round(median(evaluates), 1),
-        share_of_forward=median_speedup(rates, forwards),
-        share_of_evaluate=median_speedup(rates, evaluates),
+        judged_per_s=round(median(selfplay_rates), 1),
+        forward_per_s=round(median(forward_rates), 1),
+        evaluate_per_s=round(median(evaluator_rates), 1),
+        share_of_forward=median_speedup(selfplay_rates, forward_rates),
+        share_of_evaluate=median_speedup(selfplay_rates, evaluator_rates),
         batch_fill=round(selfplay.tally.batch_fill_ratio, 4),
         cached_share=round(cached / max(1, cached + positions), 4),
         forced_judged=selfplay.search.counters.forced,
@@ -142,6 +143,7 @@ def _read_counters(selfplay: Selfplay) -> tuple[int, int, int, int]:
 
 
 def _time_selfplay(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seconds: float) -> tuple[float, float]:
+    """Run selfplay for about `seconds`. Return the positions evaluated per second, and the elapsed time."""
     before = selfplay.search.counters.evaluated
     started = perf_counter()
     while perf_counter() - started < seconds:

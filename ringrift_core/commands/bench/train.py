@@ -72,7 +72,7 @@ class TrainBenchResult:
     batch: int
     trainer_per_s: float  # samples per second
     bare_per_s: float
-    share: float  # median over the runs of trainer / mean of the bare loops before and after
+    share: float  # median ratio of the trainer's speed to that of the bare loop
 
 
 @dataclass(slots=True)
@@ -130,21 +130,21 @@ def bench_precision_and_threads(net: Net, device: torch.device, feed: BatchFeed,
 
 
 def compare_with_bare_loop(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
-    """Measure one net: bare loop, trainer, bare loop, trainer, ..."""
+    """Measure one net, alternating between the bare loop and the trainer."""
     batch = feed.stream.batch
     batches = feed.batches()
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
-    bare = BareTrainingLoop(net.to(device))
+    bare_loop = BareTrainingLoop(net.to(device))
 
     trainer_rates = []
-    bare_rates = [bare.measure_samples_per_s(preloaded, steps, batch)]
+    bare_rates = [bare_loop.measure_samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
             trainer.step(inputs, targets)
         trainer_rates.append(batch * steps / (perf_counter() - started))
-        bare_rates.append(bare.measure_samples_per_s(preloaded, steps, batch))
+        bare_rates.append(bare_loop.measure_samples_per_s(preloaded, steps, batch))
     share = median_speedup(trainer_rates, bare_rates)
     return TrainBenchResult(net.arch.name, batch, round(median(trainer_rates), 1), round(median(bare_rates), 1), share)
 
@@ -183,13 +183,15 @@ def measure_all_combinations(
     for mode in modes:
         measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
 
-    # One turn each shows which modes are fast enough to be measured repeatedly.
+    # Measure each mode once, then repeat only those that are not far slower than the best.
     first_rates = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
     fast_modes = [mode for mode in modes if SLOWDOWN_MAX * first_rates[mode] >= max(first_rates.values())]
-    turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
+    rates_by_mode: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
     for mode in fast_modes * runs:
-        turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
-    return [PrecisionThreadsSpeed(*mode, round(median(turns[mode] or [first_rates[mode]]), 1)) for mode in modes]
+        rates_by_mode[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
+    return [
+        PrecisionThreadsSpeed(*mode, round(median(rates_by_mode[mode] or [first_rates[mode]]), 1)) for mode in modes
+    ]
 
 
 def doubling_counts(most: int) -> Iterator[int]:
@@ -202,7 +204,7 @@ def doubling_counts(most: int) -> Iterator[int]:
 
 
 def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
-    """Samples per second in one turn of at least one step."""
+    """Train for `turn_s`, but at least one step, and return the samples per second."""
     torch.set_num_threads(threads)
     samples = 0
     started = perf_counter()

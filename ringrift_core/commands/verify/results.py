@@ -62,7 +62,10 @@ def _verify_gauntlet(path: Path, absent: list[str]) -> str:
 
 
 def _absent_matches(gauntlet: Path) -> list[str]:
-    """The matches that a gauntlet in a node's folder lacks: every node fetches the gauntlet, but not its matches."""
+    """List the matches of a gauntlet that this node does not have. Outside a node's folder, list none.
+
+    Every node fetches the result of a gauntlet, but not its matches.
+    """
     folder = gauntlet.resolve().parent.parent
     if not (folder.parent.parent / NODE_DATABASE).exists():
         return []

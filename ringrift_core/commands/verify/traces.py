@@ -12,7 +12,7 @@ from ringrift_core.game.record_reader import GameRecord, read_records
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import PHASE_CODES, PHASE_NAMES, seat_values
 
-RAW = "-raw"  # part of the names of files that the unpatched reference recorded
+RAW = "-raw"  # marks the names of traces that the unpatched reference engine recorded
 TRACE_REASONS = {  # reason code -> reason string of the reference engine
     "ring": "ring_elimination",
     "territory": "territory_control",
@@ -42,7 +42,7 @@ class TraceCounts:
 
 
 def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
-    """Verify all recorded games, one line per file, the first mismatch in full; return the exit code."""
+    """Verify all recorded games and return the exit code. Prints a line per file, and the first mismatch in full."""
     total = TraceCounts()
     for path in find_input_files(paths, (".jsonl", ".jsonl.gz")):
         if RAW in path.name:
@@ -146,13 +146,14 @@ def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
     values: dict[str, list[Any]] = {key: list(seat_values(game.row, block)) for key, block in blocks.items()}
     ring_counts = zip(seat_values(game.row, at.HAND), seat_values(game.row, at.RINGS), strict=True)
     for seat, (hand, rings) in enumerate(ring_counts):
-        if values["x"][seat] == at.NONE:  # the engine sets it at the end of the turn, records at once
+        # Our engine marks a seat as eliminated at the end of the turn, while traces do so at once.
+        if values["x"][seat] == at.NONE:
             values["x"][seat] = None if hand or rings else game.turn
     return values
 
 
 def _stalemate_leaders(*criteria: list[int]) -> list[int]:
-    """Seats that lead by the first list of values, ties decided by the next lists."""
+    """Return the seats that lead by the first criterion, with ties broken by the following ones."""
     keys = list(zip(*criteria, strict=True))
     return [seat for seat, key in enumerate(keys, 1) if key == max(keys)]
 
@@ -177,13 +178,20 @@ def _describe_state_diff(recorded: object, computed: dict[str, Any]) -> str:
         return f"recorded {recorded!r}"
     parts = []
     for key in sorted(set(recorded) | set(computed)):
-        old = recorded.get(key)
-        new = computed.get(key)
-        if old == new:
+        recorded_value = recorded.get(key)
+        computed_value = computed.get(key)
+        if recorded_value == computed_value:
             continue
-        if isinstance(old, dict) and isinstance(new, dict):
-            cells = sorted(cell for cell in set(old) | set(new) if old.get(cell) != new.get(cell))
-            parts += [f"{key} {cell}: recorded {old.get(cell)!r}, computed {new.get(cell)!r}" for cell in cells]
+        if isinstance(recorded_value, dict) and isinstance(computed_value, dict):
+            cells = sorted(
+                cell
+                for cell in set(recorded_value) | set(computed_value)
+                if recorded_value.get(cell) != computed_value.get(cell)
+            )
+            parts += [
+                f"{key} {cell}: recorded {recorded_value.get(cell)!r}, computed {computed_value.get(cell)!r}"
+                for cell in cells
+            ]
         else:
-            parts.append(f"{key}: recorded {old!r}, computed {new!r}")
+            parts.append(f"{key}: recorded {recorded_value!r}, computed {computed_value!r}")
     return "; ".join(parts)

@@ -31,6 +31,7 @@ CHECKED_ASSERTIONS = re.compile(
     r"|player[1-4](RingsInHand|EliminatedRings|TerritorySpaces)|totalCapturesInChain|finalStack(Height|Controller)"
     r"|targetStacksRemaining|markersCreated"
 )
+# Move types that have no effect if the named field is missing or empty.
 NO_EFFECT = {"choose_territory_option": "disconnectedRegions", "choose_line_option": "formedLines"}
 PASS_PLIES = {
     "skip_placement": "SP",
@@ -56,7 +57,7 @@ class VectorResultCounts:
     vectors: int = 0
     passed: int = 0
     mismatches: int = 0
-    effects: int = 0  # passed, but not legal by the rules page
+    effects: int = 0  # passed vectors with an illegal move, of which only the effect was checked
     unchecked: Counter[str] = field(default_factory=Counter)  # assertions that CHECKED_ASSERTIONS does not match
     skips: Counter[str] = field(default_factory=Counter)
 
@@ -71,7 +72,7 @@ class VectorResultCounts:
 
 
 def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
-    """Check all vectors, one line per file, the first mismatch in full; return the exit code."""
+    """Check all vectors and return the exit code. Prints a line per file, and the first mismatch in full."""
     total = VectorResultCounts()
     for path in find_input_files(paths, (".vectors.json",)):
         tally, first_mismatch = verify_file(path)
@@ -128,9 +129,9 @@ def _load_json(path: Path) -> dict[str, Any]:
 
 
 def verify_vector(vector: dict[str, Any], status: str) -> bool:
-    """Check one vector; `status` is what the reference itself does with it ("" where unknown).
+    """Check one vector. Return True if all its moves are legal, and False if only their effect could be checked.
 
-    True when all its moves are legal, False when only their effect could be checked.
+    `status` is the reference engine's own result for the vector, or "" if that is unknown.
     """
     if status.startswith(SKIPPED_STATUS):
         raise SkipVector(status.split(":", maxsplit=1)[0])
@@ -166,7 +167,7 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
 
 
 def parse_vector_cell(board: Board, value: Any) -> int:  # noqa: ANN401 - a cell as the vectors write it, checked here
-    """Cell of {"x", "y"[, "z"]} or of a key "x,y[,z]"."""
+    """Return the number of a cell given as {"x", "y"[, "z"]} or as a key "x,y[,z]"."""
     if isinstance(value, str):
         return board.parse_cell(",".join(value.split(",")[:2]))
     return board.parse_cell(f"{value['x']},{value['y']}")
@@ -200,7 +201,8 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
 
     if phase in {"cp", "cc"}:
         array[at.ACTIVE] = parse_vector_cell(board, move["from"])
-    if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
+    # The vector's state does not say which payment is due, so infer it from the move.
+    if move["type"] == "eliminate_rings_from_stack":
         array[at.LINE_DUE] = phase == "lp"
         array[at.REGION_DUE] = phase == "tp"
         array[at.RECOVERY_TURN] = move.get("eliminationContext") == "recovery"
@@ -209,17 +211,17 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
 
 
 def find_marker_line(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
-    """The mover's line with this index, as an entry of `formedLines`.
+    """Return the mover's line with this index, as an entry of `formedLines`.
 
-    The reference numbers lines by the first of their markers in the state, those of one marker by their axes.
+    The reference engine orders lines by where their first marker appears in the state, and then by axis.
     """
     board = position.board
-    order = [parse_vector_cell(board, key) for key in state["board"]["markers"]]
+    marker_order = [parse_vector_cell(board, key) for key in state["board"]["markers"]]
     lines = []
     for action in map(board.decode, position.legal_decisions()):
         if action.kind is ActionKind.LINE_ALL:
             cells = position.line_cells(action.cell, action.number, whole=True)
-            lines.append((min(map(order.index, cells)), action.number, cells))
+            lines.append((min(map(marker_order.index, cells)), action.number, cells))
     if index not in range(len(lines)):
         raise MismatchError(f"lineIndex is {index}, but the player to move has {len(lines)} lines")
     return {"positions": [board.cell_text[cell] for cell in sorted(lines)[index][-1]]}
@@ -230,7 +232,8 @@ def emulate_victory_thresholds(
 ) -> None:
     """Shift the counters that decide victory, so that a threshold given in the state replaces the normal one.
 
-    Territory is compared between seats as well, where an equal shift cancels out with two seats only.
+    `sign=-1` undoes the shift. Territory is shifted only with two players: a seat is also compared with all its
+    opponents together, and with more players the shifts would not cancel out.
     """
     players = int(array[at.SEATS])
     seats = slice(1, players + 1)
@@ -296,6 +299,7 @@ _EFFECTS: dict[str, Callable[[Position, dict[str, Any]], None]] = {
 
 
 def _move_to_ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
+    """Return the beginnings of the plies, in our notation, that a move of the reference engine may stand for."""
     board = position.board
     kind = move["type"]
     if kind in PASS_PLIES:

@@ -19,7 +19,7 @@ from ringrift_core.config.readers.hosts_file import GROUPS, HOSTS, read_hosts
 from ringrift_core.config.readers.strict_yaml import FILE_BYTES_MAX, RestrictedYamlLoader, read_settings_text, read_yaml
 
 ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
-PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # the same without quotes for systemd and for a shell
+PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # values that need no quotes, for either systemd or a shell
 
 
 class _SettingsDumper(yaml.SafeDumper):

@@ -19,6 +19,7 @@ RENAMED = {  # if several names map to one variable, the first applies
     "RINGRIFT_ADVERTISE_HOST": ADVERTISE,
 }
 TRANSLATED = frozenset({*RENAMED, ADVERTISE_PORT})
+# Names that mark a file as coming from the original service.
 MARKERS = TRANSLATED | {"RINGRIFT_DIR", "RINGRIFT_PATH", "RINGRIFT_P2P_VOTERS", "SSH_PORT"}
 LISTEN_ADVICE = "a node listens only on 127.0.0.1 by default, so set RINGRIFT_P2P_HOST=0.0.0.0 if peers must reach it"
 VARIABLE_NAME = re.compile("[A-Z_][A-Z0-9_]*|[a-z_]+")
@@ -30,6 +31,8 @@ def find_old_variable_names(names: Iterable[str]) -> list[str]:
     markers = [name for name in unknown_names if name in MARKERS]
     if len(markers) < OLD_NAMES_MIN:
         return markers
+
+    # The file is from the original service, so its other unknown names count as old too, unless they are typos.
     known_names = (*VARIABLES, *TRANSLATED)
     return [
         name

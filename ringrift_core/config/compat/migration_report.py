@@ -10,7 +10,8 @@ from difflib import SequenceMatcher
 
 from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_for_message
 
-OLD_NAMES_MIN = 3  # this many old names identify a file of the original service; a guess may hit one or two
+# A file with this many old names is from the original service. A user who guesses names may hit one or two.
+OLD_NAMES_MIN = 3
 ABBREVIATION_CHARS_MIN = 3
 STEM_CHARS_MIN = 5
 
@@ -80,6 +81,7 @@ def _has_same_words(name: str, other: str) -> bool:
 
 
 def _is_same_word(word: str, other: str) -> bool:
+    """Whether two words share a stem, or one abbreviates the other."""
     short, long = sorted((word, other), key=len)
     if len(short) < ABBREVIATION_CHARS_MIN:
         return word == other

@@ -30,7 +30,8 @@ RENAMED = {
 SWITCHES = {"metrics_enabled": "node.metrics_port", "training.use_ema": "training.ema_decay"}  # false sets these to 0
 SBATCH_PREFIXES = {"slurm.account": "--account=", "slurm.qos": "--qos=", "slurm.extra_sbatch_args": ""}
 TARGETS = RENAMED | SWITCHES | dict.fromkeys(SBATCH_PREFIXES, "slurm.options")
-MARKERS = {  # the sections that both programs have, with patterns for names that only the original has
+# For each section that both programs have: patterns for the names that only the original service uses.
+MARKERS = {
     "": "version log_dir elo_db data_manifest_db dry_run tier_calibration",
     "curriculum": "min_games_for_weight",
     "evaluation": "adaptive_interval_* baseline_models elo_k_factor full_tournament_* min_games_for_elo",
@@ -59,6 +60,7 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
     own_leaves = [(path, entry) for path, entry in leaves if not is_old(path, entry)]
     explicit_paths = {ALIASES.get(path, path) for path, _ in own_leaves}
 
+    # Our own names take precedence over old ones, except that an old switch that is off always applies.
     translated: dict[str, ConfigEntry] = {}
     mapped = {}
     ignored = []
@@ -73,8 +75,9 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
             translated[target] = replace(value, source=f"{entry.source} ({path})")
 
     own_leaves = [(path, entry) for path, entry in own_leaves if ALIASES.get(path, path) not in translated]
-    guessed_sections = [] if is_original_file else [path for path in ignored if path in RETIRED_SECTIONS]
-    advice = tuple(f"{section}: {RETIRED_SECTIONS[section]}" for section in guessed_sections)
+    # A retired section in a file of our own format gets advice on what replaces it.
+    retired_sections = [] if is_original_file else [path for path in ignored if path in RETIRED_SECTIONS]
+    advice = tuple(f"{section}: {RETIRED_SECTIONS[section]}" for section in retired_sections)
     return [*own_leaves, *translated.items()], MigrationReport(file, mapped, tuple(ignored), advice)
 
 
@@ -97,7 +100,7 @@ def _is_original_entry(path: str, entry: ConfigEntry) -> bool:
 
 
 def _expand_mapped_sections(leaves: Leaves) -> Iterator[tuple[str, ConfigEntry]]:
-    """Open the sections that contain a mapped name; the others are reported as a whole."""
+    """Replace each section that contains a mapped name with its entries. Other sections stay as one entry."""
     for path, entry in leaves:
         children = {f"{path}.{name}": child for name, child in (entry.below or {}).items()}
         if children.keys() & TARGETS.keys():
@@ -124,7 +127,8 @@ def _translate_entry(
     if path in SBATCH_PREFIXES:
         words = entry.value if isinstance(entry.value, tuple) else (entry.written or entry.value,)
         text = SBATCH_PREFIXES[path] + " ".join(map(str, words))
-        text = re.sub(r"(?<!\S)(--[\w-]+) +(?=[^-\s])", r"\1=", text)  # each of our options is one word
+        # Each sbatch option must be one word: `--time 60` becomes `--time=60`, and `-p gpu` becomes `-pgpu`.
+        text = re.sub(r"(?<!\S)(--[\w-]+) +(?=[^-\s])", r"\1=", text)
         text = re.sub(r"(?<!\S)(-\w) +(?=[^-\s])", r"\1", text)
         options = previous.value if previous is not None and isinstance(previous.value, tuple) else ()
         return ConfigEntry((*options, *text.split()), entry.source)

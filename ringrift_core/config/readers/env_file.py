@@ -57,7 +57,7 @@ class NodeConf:
     migration: MigrationReport = field(default_factory=MigrationReport)
 
     def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
-        """Warnings about variables that are read only from the environment, unless it has the same value."""
+        """Warn about variables in the file that only work in the environment, unless they have the same value there."""
         warnings = []
         for name, assignment in self.variables.items():
             if VARIABLES[name].setting is not None or environment.get(name) == assignment.text:
@@ -130,7 +130,8 @@ def _parse_lines(lines: Mapping[str, str], old_names: set[str], errors: list[str
             continue
         with env.catch_config_error(errors):
             name, text = _parse_assignment(line, source)
-            if name in assignments and not old_names:  # the original's scripts append lines, and the last one applies
+            # Old files may repeat a name, because the original service's scripts append lines. The last one applies.
+            if name in assignments and not old_names:
                 raise ConfigError(f"{source}: {name} is already set in {assignments[name].source}; keep one of them")
             assignments[name] = Assignment(text, source)
     return {name: assignment for name, assignment in assignments.items() if assignment.text}

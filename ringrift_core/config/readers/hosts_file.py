@@ -24,8 +24,10 @@ HOSTS = "hosts"
 GROUPS = (HOSTS, "standard_hosts", "vast_hosts")
 READY = "ready"
 RENAMED = {"tailscale_ip": "address", "host": "ssh_host", "port": "ssh_port", "user": "ssh_user"}
-ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})  # mark a file of the original service, whose `active` means ready
-OFF_SWITCHES = {"enabled": False, "p2p_enabled": False, "disabled": True}  # with the value that leaves a machine out
+# These fields mark a file of the original service, in which the status `active` means ready.
+ORIGINAL_FIELDS = frozenset({*RENAMED, "role"})
+# Boolean fields, each with the value that disables a machine.
+OFF_SWITCHES = {"enabled": False, "p2p_enabled": False, "disabled": True}
 DISABLED = "disabled"
 OFF_STATUSES = frozenset({DISABLED, "archived", "offline", "proxy_only", "retired", "stopped", "terminated"})
 COMMENT_FIELDS = frozenset({"comment", "description", "note", "notes"})
@@ -61,7 +63,7 @@ FIELDS = tuple(name for name in SshHost.model_fields if name != "name")  # the f
 
 @dataclass(frozen=True, slots=True)
 class HostsFile:
-    """The machines in use, in the order of the file, and what else the file says."""
+    """A parsed hosts file: the enabled machines in file order, and the entries that were skipped or translated."""
 
     hosts: tuple[SshHost, ...]
     ignored_entries: tuple[str, ...]  # FILE:LINE and name of entries that have no effect
@@ -91,6 +93,7 @@ def read_hosts(path: Path) -> HostsFile:
     ignored_entries = [f"{sections[name].source}: {format_for_message(name)}" for name in ignored]
     errors = list(_find_structure_errors(sections, machines))
 
+    # Translate every machine's fields, but validate only the machines that are ready.
     hosts = []
     advice = []
     fields_by_host: dict[str, dict[str, Plain]] = {}

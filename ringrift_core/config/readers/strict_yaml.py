@@ -28,7 +28,7 @@ NUMBER_PATTERNS = {  # by tag; the first match applies
         re.VERBOSE,
     ),
 }
-ADVICE = {  # by a part of the message from yaml
+ADVICE = {  # keyed by a fragment of PyYAML's error message
     r"character '\t'": "indent with spaces, not tabs",
     "character '`'": "remove the line with ```, which is not part of the settings",
     "escape sequence": "put the value in single quotes, where a backslash is an ordinary character",
@@ -64,7 +64,7 @@ class RestrictedYamlLoader(yaml.SafeLoader):
         return node
 
     def scan_to_next_token(self) -> None:
-        """Skip tabs between values, which yaml itself does not; it calls this before every token."""
+        """Skip tabs between values, which PyYAML rejects. PyYAML calls this before every token."""
         super().scan_to_next_token()
         while self.peek() == "\t":
             length = 1
@@ -81,6 +81,7 @@ class RestrictedYamlLoader(yaml.SafeLoader):
         return yaml.MarkedYAMLError(None, None, text, mark)
 
 
+# Replace the number formats of YAML 1.1 with decimal ones.
 RestrictedYamlLoader.yaml_implicit_resolvers = {
     first: [(tag, pattern) for tag, pattern in resolvers if tag not in NUMBER_PATTERNS]
     for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()

@@ -14,7 +14,8 @@ ENCODING_BY_BOM = {  # UTF-32 first: its little-endian mark begins with that of 
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-BINARY_SIGNATURES = {  # saving one of these as text would destroy it
+# Binary files get their own error, because the usual advice to save as UTF-8 would destroy them.
+BINARY_SIGNATURES = {
     b"SQLite format 3\0": "a SQLite database",
     b"\x37\x7f\x06": "the write-ahead log of a SQLite database",
     b"\x18\xe2\x2d\0": "the shared-memory file of a SQLite database",

@@ -24,10 +24,11 @@ class TierNet:
 class DifficultyTier:
     """How one difficulty plays."""
 
-    temperature: float | None  # scale of the noise on the policy, also before a search; None plays random moves
+    # Scale of the noise on the policy logits, with or without a search; None plays random moves.
+    temperature: float | None
     sims: int
     think_time_ms: int  # the web game's time for this difficulty; a busy server stops the search then
-    considered: int = 1  # decisions at the root; with too many, a short search sees only one ply ahead
+    considered: int = 1  # root decisions to search; with too many, a short search sees only one ply ahead
     finds_wins: bool = False  # tries all ways to finish the turn, on small boards with two players
     uses_champion: bool = False  # otherwise `expert-v1`, so that the strength does not change with a promotion
 
@@ -43,7 +44,7 @@ class DifficultyTier:
         if champion is None or not self.uses_champion:
             return TierNet(EXPERT_V1)
         if champion.weaker_than_bundled:
-            return TierNet(NEWEST_EXPERT)  # the champion may well be stronger than expert-v1
+            return TierNet(NEWEST_EXPERT)  # rather than expert-v1, which may be even weaker than the champion
         return TierNet(CHAMPION, champion.sha256)
 
 

@@ -1,4 +1,7 @@
-"""Encodes our plies as the web game's moves. Its sandbox compares lists in order, so cells are in its order."""
+"""Encodes our plies as the web game's moves.
+
+Cells are listed in the web game's order, because its sandbox compares lists element by element.
+"""
 
 from collections.abc import Iterable
 
@@ -155,8 +158,9 @@ def _encode_region(position: Position, decision: int) -> Move:
                 unvisited.remove(neighbour)
                 cells.append(neighbour)
 
+    # The action gives the border's colour relative to the mover.
     border = board.decode(decision).number
-    if border == at.REGION_COLOURS - 1:  # no markers: the one seat that has stacks inside
+    if border == at.REGION_COLOURS - 1:  # no border markers: use the only seat with stacks inside
         owner = max(position.fields[at.CODE + cell] for cell in cells) - at.STACK
     else:
         owner = (seat - 1 + border) % position.fields[at.SEATS] + 1

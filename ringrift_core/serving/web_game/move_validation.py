@@ -1,4 +1,7 @@
-"""Checks a move against the rules. People's moves are checked too, so the callers' shorter lists do not apply."""
+"""Checks a move of the web game against the rules.
+
+Human moves are checked too, so the restrictions on computer moves in safe_moves.py do not apply.
+"""
 
 from collections.abc import Iterable
 

@@ -1,6 +1,6 @@
-"""Builds our position from the game's board and the moves of the current turn.
+"""Builds our position from the web game's board and the moves of the current turn.
 
-Histories are not replayed: the game's rules differ from ours, and its scenarios do not begin on the empty board.
+Histories are not replayed: the web game's rules differ from ours, and its scenarios do not begin on the empty board.
 Kernels do not check their input, so everything that they rely on is checked here.
 """
 
@@ -14,7 +14,7 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.request_schemas import GameState, PastMove, Point, RulesOptions
 
-HEX_LINE_LENGTH = 4  # the game detects no shorter line on hex boards, whatever the number of players
+HEX_LINE_LENGTH = 4  # the web game detects no shorter line on hex boards, whatever the number of players
 TURN_OPENERS = frozenset({"place_ring", "skip_placement", "no_placement_action"})
 PASSIVE_PREFIXES = ("no_", "skip_", "swap_")
 
@@ -62,12 +62,13 @@ def current_turn_moves(state: GameState) -> list[PastMove]:
 
 
 def reset_last_standing_rounds(state: state_vector.StateVector) -> None:
-    """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
+    """Reset the count of rounds toward a last-player-standing win, and fill in the current round for the nets."""
     seats = [seat for seat in range(1, state[at.SEATS] + 1) if state[at.HAND + seat] or state[at.RINGS + seat]]
     state[at.LPS_FIRST] = min(seats, default=0)
     state[at.LPS_EXCLUSIVE] = state[at.LPS_COUNT] = 0
     for seat in seats:
         can_act = bool(state[at.HAND + seat] or state[at.STACKS + seat])
+        # 0: the seat has not had its turn in this round; 1: it could not act; 2: it could.
         state[at.LPS_ACTION + seat] = 1 + can_act if seat <= state[at.PLAYER] else 0
 
 
@@ -122,7 +123,7 @@ def _restore_mid_turn_state(position: Position, state: GameState) -> None:
         if "place_ring" in types:
             vector[at.MUST_MOVE] = vector[at.ACTIVE]
     elif phase == at.LINES and last_move.type in {"process_line", "choose_line_option"}:
-        # the game offers another line before the payment
+        # The web game processes any further line before it asks for the payment.
         has_line = position.legal_decisions()[0] < position.board.flat[at.SPECIAL_ID]
         vector[at.LINE_DUE] = not has_line and vector[at.STACKS + state.current_player] > 0
     elif phase == at.TERRITORY_PHASE:

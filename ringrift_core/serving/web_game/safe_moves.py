@@ -7,7 +7,8 @@ from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 
 LOOKAHEAD_POSITIONS_MAX = 2000  # positions tried per request; chain captures can have millions
 DEPTH_MAX = 100  # most decisions of a turn that the lookahead follows
-SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, even where lines need four markers
+# After a slide, the web game takes a run of this length for the line, even where a line needs four markers.
+SQUARE8_DETECTED_RUN = 3
 
 
 def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claimed_region: bool = False) -> list[int]:
@@ -15,12 +16,12 @@ def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claime
     legal = position.legal_decisions()
     phase = position.fields[at.PHASE]
     actions = position.board.actions
-    special = actions.first[ActionKind.SPECIAL]
+    first_special_id = actions.first[ActionKind.SPECIAL]
     if phase == at.PLACEMENT:
-        return _filter_placements(legal, special, caller) or legal
+        return _filter_placements(legal, first_special_id, caller) or legal
     if position.fields[at.PENDING]:
-        return legal[:1]  # the game completes a slide itself
-    if special + at.SKIP_RECOVERY in legal:
+        return legal[:1]  # the web game completes a slide itself
+    if first_special_id + at.SKIP_RECOVERY in legal:
         if caller is WebCallerKind.SANDBOX:
             return []
         return [slide for slide in legal[:-1] if _is_playable_slide(position, slide)]
@@ -28,14 +29,14 @@ def list_accepted_moves(position: Position, caller: WebCallerKind, *, has_claime
         whole_lines = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
         return [decision for decision in whole_lines if not is_overlength_line(position, decision)] or whole_lines
     is_unavailable = {
-        special + at.SKIP_CAPTURE: caller is WebCallerKind.SERVER,
-        special + at.SKIP_TERRITORY: has_claimed_region,
+        first_special_id + at.SKIP_CAPTURE: caller is WebCallerKind.SERVER,
+        first_special_id + at.SKIP_TERRITORY: has_claimed_region,
     }
     return [decision for decision in legal if not is_unavailable.get(decision)] or legal
 
 
 def is_overlength_line(position: Position, decision: int) -> bool:
-    """Whether a decision processes a line that is longer than needed, on which the game loops forever."""
+    """Whether a decision processes a line that is longer than needed, which makes the web game loop forever."""
     board = position.board
     if board.actions.kind(decision) is not ActionKind.LINE_ALL:
         return False
@@ -45,7 +46,10 @@ def is_overlength_line(position: Position, decision: int) -> bool:
 
 
 class HangingMoveLookahead:
-    """Looks ahead to the end of the movement, since a placement or a capture can force the move that hangs the game."""
+    """Detects decisions that hang the web game.
+
+    It searches to the end of the turn's movement, since a placement or capture can force such a move later.
+    """
 
     def __init__(self, position: Position, caller: WebCallerKind) -> None:
         self._position = Position(position.board, position.state.copy())

@@ -104,7 +104,10 @@ class TierPlayer:
 
 
 def _winning_decisions(game: Game) -> set[int]:
-    """Find the decisions that win in this turn, for two players. With more, the web game ignores some of our wins."""
+    """Find the decisions that win in this turn.
+
+    Only two-player games on small boards are solved. With more players, the web game ignores some of our wins.
+    """
     if game.variant.players != 2 or not is_small_enough_to_solve(game.config_key):
         return set()
     is_win = winning_decision_mask(GameBatch.of(game), np.array([0]))
@@ -114,8 +117,8 @@ def _winning_decisions(game: Game) -> set[int]:
 def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
     """List the tallest central placements if this is the empty board of square8_2p, and otherwise nothing.
 
-    There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond
-    the reach of any search.
+    In that position, expert-v1's own choice starts a forced elimination race in a corner. It loses that race in turn
+    36, which is too far ahead for any search to see.
     """
     board = position.board
     if (board.board_type, position.fields[at.SEATS], position.fields[at.PHASE]) != ("square8", 2, at.PLACEMENT):
@@ -123,12 +126,12 @@ def _tallest_central_placements(position: Position, accepted: list[int]) -> list
     if position.state[at.CODE : at.CODE + board.cell_count].any():
         return []
 
-    rings = {}
+    ring_counts = {}
     for decision in accepted:
         action = board.decode(decision)
         if action.kind is ActionKind.PLACE and all(axis in SQUARE8_CENTRE for axis in board.cells[action.cell]):
-            rings[decision] = action.number
-    return [decision for decision in rings if rings[decision] == max(rings.values())]
+            ring_counts[decision] = action.number
+    return [decision for decision in ring_counts if ring_counts[decision] == max(ring_counts.values())]
 
 
 def _build_game(position: Position) -> Game:

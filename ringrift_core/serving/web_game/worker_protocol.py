@@ -10,7 +10,7 @@ class SearchTask(Struct, frozen=True, tag=True):
     """A task that needs a net."""
 
     net: TierNet
-    deadline: float  # by time.monotonic(), which all processes of a machine share
+    deadline: float  # in time.monotonic(), which all processes of a machine share
 
 
 class ChooseMove(SearchTask, frozen=True):
