@@ -162,9 +162,8 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.No
     status = status.model_copy(update={"conditions": tuple(conditions)})
 
     games = tuple(explain_missing_rating(inputs.state, status, game) for game in status.games)
-    if any(
-        condition.type is ConditionType.NO_COMPUTE for condition in own_conditions
-    ):  # no forecast holds without workers
+    # Without a machine that runs jobs, the predicted milestones would be wrong.
+    if any(condition.type is ConditionType.NO_COMPUTE for condition in own_conditions):
         games = tuple(game.model_copy(update={"milestones": ()}) for game in games)
 
     # `findings`, `waits` and `notes` are older views of the conditions. They are rendered last, so that nothing above
