@@ -194,35 +194,38 @@ def test_a_truncated_archive_is_a_mismatch(tmp_path: Path):
     assert "damaged after line" in first
 
 
-FLIP = "        else:\n            stack_ops.remove_marker(s, cell)\n            stack_ops.put_marker(s, cell, seat)\n"
+FLIP = """        else:
+            stack_ops.remove_marker(state, cell)
+            stack_ops.put_marker(state, cell, seat)
+"""
 PLANTED = {  # name -> file of the rules, right text, wrong text
     "passed markers are not flipped": ("movement.py", FLIP, ""),
     "moves may be shorter than the stack is high": (
         "movement.py",
-        "range(start + tall - 1, block)",
-        "range(start, block)",
+        "range(start + stack_height - 1, obstacle)",
+        "range(start, obstacle)",
     ),
     "landing on a marker is free": ("movement.py", "    if on_marker:  # R092", "    if False:  # R092"),
-    "caps do not matter for captures": ("movement.py", " and cap_height(g, s, target) <= capped", ""),
+    "caps do not matter for captures": ("movement.py", " and cap_height(geometry, state, target) <= cap", ""),
     "dead placements are allowed": (
         "placement.py",
-        "if (free[count] >> i) & 1 == 1 or can_move_or_capture(g, s, cell, count + 1, count + 1):",
+        "if (free[count] >> i) & 1 == 1 or can_move_or_capture(geometry, state, cell, count + 1, count + 1):",
         "if True:",
     ),
     "the last-player count needs two rounds": ("array_layout.py", "\nLPS_ROUNDS = 3", "\nLPS_ROUNDS = 2"),
     "border markers stay": ("territory.py", "    for i in range(size, end):\n", "    for i in range(end, end):\n"),
-    "the colour test is gone": ("territory.py", "if here >= present or", "if"),
+    "the colour test is gone": ("territory.py", "if controllers >= ring_owners or", "if"),
     "a line costs nothing": ("phase_transitions.py", "if costs_ring and", "if False and"),
     "only one ring pays for a region": (
         "decisions.py",
-        "eliminate_cap(g, s, cell)  # R145",
-        "eliminate_top(g, s, cell)  # R145",
+        "eliminate_cap(geometry, state, cell)  # R145",
+        "eliminate_top(geometry, state, cell)  # R145",
     ),
-    "the top ring is extracted": ("stack_operations.py", "    if over_lowest == at.NONE:\n", "    if True:\n"),
+    "the top ring is extracted": ("stack_operations.py", "    if above_lowest == at.NONE:\n", "    if True:\n"),
     "a stalemate ignores hands": (
         "victory.py",
-        "sole_top_seat(s, at.ELIMINATED, True)",
-        "sole_top_seat(s, at.ELIMINATED, False)",
+        "sole_top_seat(state, at.ELIMINATED, True)",
+        "sole_top_seat(state, at.ELIMINATED, False)",
     ),
 }
 

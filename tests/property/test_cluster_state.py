@@ -584,14 +584,14 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
     "a reign goes on counting": (learners._start_reign, '"judged": 0,', ""),
     "a refusal half way leaves traces": (
         reducer.apply,
-        "change.state, result = state, CommandResult(",
+        "change.state = state\n        result = CommandResult(",
         "result = CommandResult(",
     ),
-    "a repetition is done again": (reducer.apply, "command.sequence <= known", "command.sequence < known"),
-    "who asks often is forgotten": (append_bounded, "kept.pop(name, None)", "pass"),
+    "a repetition is done again": (reducer.apply, "command.sequence <= previous", "command.sequence < previous"),
+    "who asks often is forgotten": (append_bounded, "rows.pop(name, None)", "pass"),
     "a new life keeps the old one's leases": (reducer._join_member, "payload.session,", "0,"),
     "a cluster is founded twice": (reducer._init_cluster_id, "if change.state.cluster_id:", "if False:"),
-    "anybody takes a node's name": (members.join, 'known.public_key not in {"", member.public_key}', "False"),
+    "anybody takes a node's name": (members.join, 'previous.public_key not in {"", member.public_key}', "False"),
     "a current net is not told": (reducer.WorkingState.set_learner, "learner.current != before.current", "False"),
 }
 

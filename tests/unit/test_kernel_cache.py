@@ -85,7 +85,7 @@ def test_a_source_has_one_cache_and_an_edited_rule_another(tmp_path: Path):
     assert run(none) == "[2, 1] 0"  # a folder that cannot be made: kept among the temporary files
     assert run(none) == "[2, 1] 1"
     times = (rule.stat().st_atime_ns, rule.stat().st_mtime_ns)
-    right = "return s[at.TERRITORY + a] > s[at.TERRITORY + b]"
+    right = "return state[at.TERRITORY + seat] > state[at.TERRITORY + other]"
     text = rule.read_text()
     assert right in text
     rule.write_text(text.replace(right, right.replace(">", "<")))
