@@ -10,7 +10,7 @@ from managers.rental.ledger_updates import accrue_running_costs
 from managers.rental.limits import budget_runway_s
 from managers.rental.offer_ranking import MatchedOffer
 from managers.rental.plan_edits import ALLOWANCE_DOLLARS_MAX, grant_allowance
-from managers.rental.proof.records import Proof
+from managers.rental.proof.records import ProviderProof
 from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.errors import PreconditionError
@@ -65,7 +65,7 @@ class CostReport(StateRecord):
     unspent_dollars: Dollars = 0.0
     allowance: BudgetAllowance | None = None  # the latest `rent --budget`
     end: RentalEnd | None = None  # why renting has ended before the budget was spent
-    proofs: dict[str, Proof] = Field(default_factory=dict)  # the steps that the first machines must pass, by provider
+    proofs: dict[str, ProviderProof] = Field(default_factory=dict)  # by provider
     is_trial: bool = False  # renting ends after those steps
     is_exhausted: bool = False  # renting has ended because only the budget's reserve is left
     end_all: bool = False  # a user has asked to destroy all machines, so none is rented

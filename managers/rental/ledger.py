@@ -12,7 +12,7 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
-from managers.rental.proof.records import Proof
+from managers.rental.proof.records import ProviderProof
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficCostMeter
 from managers.state.records.base import Count, Elo, Game, Name, StateRecord, Text, Time
@@ -207,7 +207,7 @@ class Ledger(StateRecord):
     failed_starts: Count = 0  # failed starts since a machine last joined
     useless: Count = 0  # machines that were idle although there was work, since one last did something
     failed_at: Time = 0.0  # when a machine last added to `failed_starts` or `useless`
-    proofs: dict[str, Proof] = Field(default_factory=dict)  # by provider
+    proofs: dict[str, ProviderProof] = Field(default_factory=dict)  # by provider
     is_trial: bool = False  # the rental ends when the proof has finished
     plan: RentalPlan = RentalPlan()  # the plan in force
     settings_plan: RentalPlan = RentalPlan()  # the values that were last taken from a node's settings
@@ -316,7 +316,7 @@ class Ledger(StateRecord):
         """Return a copy with these rentals added or replaced."""
         return self.model_copy(update={"rentals": {**self.rentals, **{rental.name: rental for rental in rentals}}})
 
-    def with_proof(self, provider: str, proof: Proof) -> "Ledger":
+    def with_proof(self, provider: str, proof: ProviderProof) -> "Ledger":
         """Return a copy with a provider's proof added or replaced."""
         return self.model_copy(update={"proofs": {**self.proofs, provider: proof}})
 

@@ -49,7 +49,7 @@ class MachineCheckResponse(StateRecord):
     result: StepResult | None = None
 
 
-class Proof(StateRecord):
+class ProviderProof(StateRecord):
     """The progress of the proof at one provider."""
 
     results: tuple[StepResult, ...] = ()  # finished steps
@@ -77,12 +77,12 @@ class Proof(StateRecord):
         """Whether all steps have finished and none has failed."""
         return not self.pending_steps and self.failure is None
 
-    def with_result(self, result: StepResult) -> "Proof":
+    def with_result(self, result: StepResult) -> "ProviderProof":
         """Return a copy in which a step has finished."""
         changes = {"results": (*self.results, result), "waited_s": 0.0, "shutdown_machine": None, "call_error": ""}
         return self.model_copy(update=changes)
 
-    def with_machine_result(self, machine: str, result: StepResult) -> "Proof":
+    def with_machine_result(self, machine: str, result: StepResult) -> "ProviderProof":
         """Return a copy with the latest result of a machine."""
         return self.model_copy(update={"machine_results": {**self.machine_results, machine: result}})
 

@@ -12,8 +12,8 @@ from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.limits import MINUTE_S
 from managers.rental.proof.machine_checks import advance_shutdown
 from managers.rental.proof.records import (
-    Proof,
     ProofStep,
+    ProviderProof,
     StepOutcome,
     StepResult,
     failed,
@@ -52,16 +52,18 @@ def advance_proofs(ledger: Ledger, cluster: ClusterView, settings: RentalSetting
     return ledger
 
 
-def _begin_proof(machines: Sequence[Rental], now: float) -> Proof:
+def _begin_proof(machines: Sequence[Rental], now: float) -> ProviderProof:
     """Begin a proof. A fleet that is already working, as after an upgrade, is not put at risk by one."""
     working_count = sum(rental.games > 0 for rental in machines)
     if working_count <= PROOF_MACHINES:
-        return Proof(polled_at=now)
+        return ProviderProof(polled_at=now)
     detail = f"{working_count} machines were already working"
-    return Proof(polled_at=now, results=tuple(skipped(step, detail) for step in ProofStep))
+    return ProviderProof(polled_at=now, results=tuple(skipped(step, detail) for step in ProofStep))
 
 
-def _observe_machines(proof: Proof, machines: Sequence[Rental], cluster: ClusterView, now: float) -> Proof:
+def _observe_machines(
+    proof: ProviderProof, machines: Sequence[Rental], cluster: ClusterView, now: float
+) -> ProviderProof:
     """Advance the proof's clock, and record the machines that have just failed to start."""
     if not machines:
         return proof
@@ -97,7 +99,7 @@ def _finish_steps(
 
 
 def _evaluate_step(
-    step: ProofStep, proof: Proof, machines: Sequence[Rental], ledger: Ledger, cluster: ClusterView
+    step: ProofStep, proof: ProviderProof, machines: Sequence[Rental], ledger: Ledger, cluster: ClusterView
 ) -> StepResult | None:
     """Return the result of a step, or None if it has none yet. `advance_shutdown` evaluates the last step."""
     if proof.first_joined_at is None or step is ProofStep.SHUTDOWN:
@@ -113,7 +115,7 @@ def _evaluate_step(
     return _evaluate_jobs(step, jobs, rented_nodes, proof.first_joined_at)
 
 
-def _evaluate_join(proof: Proof, machines: Sequence[Rental]) -> StepResult | None:
+def _evaluate_join(proof: ProviderProof, machines: Sequence[Rental]) -> StepResult | None:
     """Wait for the first machines, but not for the replacement of one that failed."""
     joined_count = sum(rental.phase is RentalPhase.JOINED for rental in machines)
     is_any_starting = any(rental.phase is RentalPhase.STARTING for rental in machines)
@@ -122,7 +124,7 @@ def _evaluate_join(proof: Proof, machines: Sequence[Rental]) -> StepResult | Non
     return passed(ProofStep.JOIN, "1 machine joined" if joined_count == 1 else f"{joined_count} machines joined")
 
 
-def _evaluate_gpus(proof: Proof, machines: Sequence[Rental]) -> StepResult | None:
+def _evaluate_gpus(proof: ProviderProof, machines: Sequence[Rental]) -> StepResult | None:
     """Wait until every joined machine with a GPU is checked. Those that failed have been released."""
     joined_machines = [rental for rental in machines if rental.phase is RentalPhase.JOINED]
     if ProofStep.JOIN in proof.pending_steps or not joined_machines:
@@ -162,13 +164,13 @@ def _describe_error(job: Job) -> str:
     return TRACEBACK_FRAMES.sub("", describe_job_end_reason(job))
 
 
-def _find_repeated_failure(step: ProofStep, proof: Proof) -> StepResult | None:
+def _find_repeated_failure(step: ProofStep, proof: ProviderProof) -> StepResult | None:
     failures = _list_machine_failures(step, proof)
     if not failures or len(failures) < MACHINE_FAILURES_MAX[step]:
         return None
     return failed(step, f"{len(failures)} machines failed; the last one: {failures[-1].detail}")
 
 
-def _list_machine_failures(step: ProofStep, proof: Proof) -> list[StepResult]:
+def _list_machine_failures(step: ProofStep, proof: ProviderProof) -> list[StepResult]:
     results = proof.machine_results.values()
     return [result for result in results if result.step is step and result.outcome is StepOutcome.FAILED]

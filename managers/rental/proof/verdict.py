@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.limits import MINUTE_S, release_machines
-from managers.rental.proof.records import JOB_STEPS, Proof, ProofStep, StepResult
+from managers.rental.proof.records import JOB_STEPS, ProofStep, ProviderProof, StepResult
 from ringrift_core.config.rental_section import PROOF_MACHINES, RentalSettings
 
 EXPIRY_S = 3600.0  # a passed proof is repeated after this long without any machine, since the setup may have changed
@@ -34,7 +34,7 @@ def explain_order_hold(ledger: Ledger, provider: str, settings: RentalSettings) 
     """Return why the proofs allow no further machine at a provider, or "" if they allow one."""
     if not is_proof_required(ledger, settings):
         return ""
-    proof = ledger.proofs.get(provider, Proof())
+    proof = ledger.proofs.get(provider, ProviderProof())
     if proof.failure is not None:
         return describe_failure(provider, proof.failure)
     if proof.has_passed:
@@ -45,7 +45,9 @@ def explain_order_hold(ledger: Ledger, provider: str, settings: RentalSettings) 
     unproven_machines = [rental for rental in ledger.rentals.values() if rental.provider not in proven]
     if len(unproven_machines) < PROOF_MACHINES:
         return ""
-    pending_steps = ledger.proofs.get(unproven_machines[0].provider, Proof()).pending_steps or proof.pending_steps
+    pending_steps = (
+        ledger.proofs.get(unproven_machines[0].provider, ProviderProof()).pending_steps or proof.pending_steps
+    )
     return f"waiting for the first {PROOF_MACHINES} machines to {STEP_GOALS[pending_steps[0]]}"
 
 
@@ -85,7 +87,7 @@ def _may_another_provider_work(
     ledger: Ledger, failures: Mapping[str, StepResult], settings: RentalSettings, now: float
 ) -> bool:
     other_providers = {request.provider for request in ledger.plan.machines} - failures.keys()
-    if any(ledger.proofs.get(provider, Proof()).has_passed for provider in other_providers):
+    if any(ledger.proofs.get(provider, ProviderProof()).has_passed for provider in other_providers):
         return True
     if not other_providers or any(failure.step in JOB_STEPS for failure in failures.values()):
         return False  # the same jobs would fail at another provider

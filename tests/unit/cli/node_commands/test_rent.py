@@ -13,7 +13,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request, build_stored_cost_report
 from managers.rental.ledger import RentalEndCause
 from managers.rental.ledger_storage import write_ledger
-from managers.rental.proof.records import Proof, ProofStep, passed
+from managers.rental.proof.records import ProofStep, ProviderProof, passed
 from managers.rental.provider import ProviderError
 from p2p.cli.node import main
 from p2p.cli.node_commands import rent_trial
@@ -154,7 +154,7 @@ def test_a_trial_writes_a_report_without_secrets(rent, monkeypatch, cause, code)
         ledger = apply_budget_request(LedgerHarness().ledger, trial, time.time())
         assert (ledger.is_trial, ledger.unspent_dollars) == (True, 3)
         result = passed(ProofStep.JOIN, f"with {KEY} and rr1.{'x' * 40}")
-        ledger = ledger.with_proof("vast", Proof(results=(result,))).with_end(cause, "the reason", time.time())
+        ledger = ledger.with_proof("vast", ProviderProof(results=(result,))).with_end(cause, "the reason", time.time())
         write_ledger(NodeFolder(rent.data_dir).rental, ledger)
 
     monkeypatch.setattr("p2p.cli.node_commands.rent.run_machine_renter_node", run_node)
