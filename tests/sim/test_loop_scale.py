@@ -10,7 +10,6 @@ from tests.sim.cluster.simulator import ClusterSim
 from tests.sim.scale import HOUR_S, LastHourStats, last_hour, plan_of
 
 HOURS = 2 if SCALE == 1 else 24
-LARGE_CLUSTERS = [] if SCALE == 1 else [(100, 1), (1000, 0.5)]
 
 
 @cache
@@ -26,7 +25,7 @@ def after(gpus: int, hours: int) -> LastHourStats:
     return history[hours - 1]
 
 
-@pytest.mark.parametrize(("gpus", "least"), [(0, 1), (1, 1), (10, 1), *LARGE_CLUSTERS])
+@pytest.mark.parametrize(("gpus", "least"), [(0, 1), (1, 1), (10, 1), (100, 1), (1000, 0.5)])
 def test_nets_keep_coming_rows_are_used_and_gpus_are_busy(gpus, least):
     found = after(gpus, HOURS)
     assert found.longest_without_net_s <= 600
