@@ -10,6 +10,7 @@ from ringrift_core.play.annotated_replay import GameReplay
 from ringrift_core.play.recorded_game import GAME_FORMAT, read_game
 
 MATCH_FORMAT = "ringrift.match/1"
+MATCH_FORMAT_PREFIX = MATCH_FORMAT.removesuffix("1")  # `read_match` knows which versions it can read
 
 
 def show_position(target: str, svg: str | None) -> str:
@@ -64,7 +65,7 @@ def find_game_record(path: Path, game_id: str | None) -> GameRecord:
     """
     ids = []
     for _, record in read_records(path):
-        if record.get("form") == MATCH_FORMAT:
+        if str(record.get("form")).startswith(MATCH_FORMAT_PREFIX):
             return load_match_game(path, game_id or "0")
         if record.get("form") == GAME_FORMAT:
             return load_recorded_game(path)

@@ -138,6 +138,11 @@ def test_a_game_of_a_match_is_shown_at_any_ply(tmp_path: Path):
         show_position(f"{path}:3:9999", None)
 
 
+def test_a_match_of_the_second_format_is_shown(tmp_path: Path):
+    path = write_match(tmp_path, stored_match().model_copy(update={"form": "ringrift.match/2"}))
+    assert "ply 6, " in show_position(f"{path}:3:6", None)
+
+
 def test_a_match_with_an_illegal_decision_is_not_shown(tmp_path: Path):
     match = stored_match()
     broken = match.games[0].model_copy(update={"decisions": (65_535,)})
