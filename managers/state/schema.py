@@ -17,6 +17,7 @@ from managers.state import schema_header
 from ringrift_core.errors import RingriftError
 
 SCHEMA_NEWEST = schema_header.SCHEMA_NEWEST
+BUNDLED_START_SCHEMA = 3  # the first schema in which a game can start from its bundled net
 SINCE_KEY = "x-since-schema"
 FINALIZE_COMMAND = "ringrift-p2p upgrade finalize"
 FINALIZE_HINT = (

@@ -18,8 +18,8 @@ from managers.report.status_lists import FINDING_KINDS
 from managers.report.status_records import CONDITIONS_MAX, NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, count_with_noun, join_names, spell_number, upper_first
 from managers.runtime.condition import Condition, ConditionType, Severity
-from managers.state.records.adopted_nets import BundledNet
 from managers.state.records.tasks import NET_FREE_EVALUATORS
+from managers.state.schema import BUNDLED_START_SCHEMA
 
 ADVICE_MAX = 20  # a response has at most this many rows
 MEMBER_ROW = "member"  # the kind of the rows for conditions that members forwarded
@@ -105,7 +105,7 @@ def is_starting_from_scratch(status: NodeStatus) -> bool:
     """Whether a game has no net yet, although it could start from the bundled one."""
     players = (game.selfplay_with for game in status.games if game.champion is None and not game.paused)
     has_game_without_net = any(player in NET_FREE_EVALUATORS for player in players)
-    return has_game_without_net and status.schema_version >= BundledNet.SINCE
+    return has_game_without_net and status.schema_version >= BUNDLED_START_SCHEMA
 
 
 def build_advice_rows(status: NodeStatus, machines: Sequence[NodeRow] = ()) -> tuple[AdviceRow, ...]:
