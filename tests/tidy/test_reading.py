@@ -7,7 +7,7 @@ import pytest
 from tests.tidy import PACKAGES, ROOT, sources
 
 VAGUE_NAMES = {"it", "found"}
-RELEASED_SIGNATURES = {"of", "record_search"}  # methods of documented results, with a parameter `found`
+RELEASED_SIGNATURES = {"of", "record_search", "recover_as_new_cluster"}  # these have a released parameter `found`
 
 
 def is_parallel_assignment(node):

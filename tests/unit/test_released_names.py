@@ -1,5 +1,6 @@
 """Module paths and names of the releases that have moved."""
 
+import inspect
 import os
 import shutil
 import subprocess
@@ -40,6 +41,15 @@ def test_released_attributes_read_fields_properties_and_methods():
     request = PromotionRequest.of(ConfigKey("hex8", 3), "a.pth")
     assert request.key == ConfigKey("hex8", 3)
     assert "key" not in request.model_dump()
+
+
+def test_functions_that_only_early_releases_document_keep_their_parameters():
+    for module, name, parameters in (
+        ("p2p.membership.recovery", "recover", ["found", "at"]),
+        ("ringrift_core.game.rules.entries", "legal_decisions", ["g", "s", "w", "out"]),
+        ("ringrift_core.game.rules.phases", "advance", ["g", "s", "w", "out"]),
+    ):
+        assert list(inspect.signature(getattr(import_module(module), name)).parameters) == parameters
 
 
 def test_our_own_code_uses_no_released_name():
