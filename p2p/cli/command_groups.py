@@ -4,13 +4,28 @@ from typing import Any
 
 from typer.core import TyperGroup
 
+RUN_NODE = "run-node"  # the name in `ringrift` for `ringrift-p2p` without a command
 HELP_PANELS = {
     "ringrift": {
-        "Commands to play": ("learn", "play", "show", "serve"),
-        "Commands to train continuously": ("loop", "experiment", "promote", "report"),
-        "Commands to train by hand": ("selfplay", "train", "net", "shards"),
-        "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results"),
-        "Commands to maintain a node": ("backup", "restore", "sync", "daemons", "old-names"),
+        "Most used commands": (
+            "learn",
+            "play",
+            "rent",
+            "loop",
+            RUN_NODE,
+            "status",
+            "report",
+            "serve",
+            "models",
+            "config",
+            "backup",
+            "doctor",
+        ),
+        "Commands to monitor a cluster": ("jobs", "curves", "events", "incidents", "probe", "notify"),
+        "Commands to manage a cluster": ("up", "nodes", "promote", "tokens", "voters", "upgrade"),
+        "Commands to maintain a node": ("guard", "restore", "sync", "daemons", "old-names"),
+        "Commands to train by hand": ("experiment", "selfplay", "train", "net", "shards"),
+        "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results", "show"),
         "Commands to check the engine": ("warmup", "bench", "verify-traces", "verify-vectors"),
     },
     "ringrift-p2p": {

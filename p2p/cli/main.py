@@ -1,12 +1,12 @@
-"""`ringrift`: the commands for playing, training and testing, and for the loop; most need no running node."""
+"""`ringrift`: the entry point of all commands. Those that run or manage nodes come from node.py."""
 
 import sys
 from pathlib import Path
-from typing import Annotated, NoReturn
+from typing import Annotated, Any, NoReturn
 
 import typer
 
-from p2p.cli.command_groups import SectionedHelpGroup
+from p2p.cli.command_groups import RUN_NODE, SectionedHelpGroup
 from p2p.cli.commands.backup import backup, restore
 from p2p.cli.commands.bench import bench
 from p2p.cli.commands.daemons import daemons
@@ -36,7 +36,27 @@ from ringrift_core.nn.architecture_presets import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 
-app = typer.Typer(name="ringrift", no_args_is_help=True, cls=SectionedHelpGroup, pretty_exceptions_enable=False)
+
+class AllCommandsGroup(SectionedHelpGroup):
+    """The top level of `ringrift`, which also offers the commands of `ringrift-p2p`."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private
+        """Load the node commands only when they may be needed, because that slows the start of every other command."""
+        if not args or args[0] not in self.commands:
+            self.add_node_commands()
+        return super().parse_args(ctx, args)
+
+    def add_node_commands(self) -> None:
+        """Add the commands of `ringrift-p2p`, and that program itself as `run-node`."""
+        from p2p.cli import node
+
+        run_node_app = typer.Typer()
+        run_node_app.command(RUN_NODE, help="Run a node of a cluster until SIGTERM or Ctrl-C.")(node.ringrift_p2p)
+        for node_app in (run_node_app, node.app):
+            self.commands.update(typer.main.get_group(node_app).commands)
+
+
+app = typer.Typer(name="ringrift", no_args_is_help=True, cls=AllCommandsGroup, pretty_exceptions_enable=False)
 app.command()(loop)
 app.add_typer(bench, name="bench")
 app.add_typer(experiment, name="experiment")
@@ -57,7 +77,7 @@ app.add_typer(results, name="results")
 
 @app.callback()
 def ringrift(version: VersionOption = False) -> None:
-    """RingRift: play the game, check the engine, train stronger players."""
+    """RingRift: play the game, and train stronger players on your own or rented machines."""
 
 
 @app.command()

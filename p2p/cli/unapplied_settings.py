@@ -42,7 +42,7 @@ def warn_if_node_runs(file: Path, target: NodeTarget, applied: Container[str] = 
 def _describe_unapplied(file_values: Mapping[str, object], node_values: Mapping[str, object]) -> Iterator[str]:
     differing_keys = [key for key, value in file_values.items() if value != node_values.get(key)]
     if keys := ", ".join(key for key in differing_keys if key in cluster_keys()):
-        yield f"not applied to the running cluster: {keys}; use `ringrift-p2p config apply FILE`"
+        yield f"not applied to the running cluster: {keys}; use `ringrift config apply FILE`"
     if keys := ", ".join(key for key in differing_keys if key not in cluster_keys()):
         yield f"not applied to the running node: {keys}; stop the node, and start it with this file"
     if keys := ", ".join(

@@ -6,8 +6,8 @@ from typing import Any
 
 import typer
 
+from p2p.cli.command_groups import HELP_PANELS, RUN_NODE
 from p2p.cli.main import app
-from p2p.cli.node import app as node_app
 from tests.tidy import ROOT
 
 NOTES = {
@@ -157,14 +157,13 @@ NOTES = {
     "ringrift daemons": (
         "Contacts a node over HTTP with `RINGRIFT_ADMIN_TOKEN`, or through the socket of a data folder without a token."
     ),
-    "ringrift-p2p": (
+    "ringrift run-node": (
         "Running, querying and stopping a node: [the node](../guide/node.md). Settings are taken from the first "
         "of these that has them: command line, environment, `--node-conf`, `--config`, `--profile`; `--port` is "
         "short for `--set node.port=...`, and so on. `--json` as in `ringrift loop`. Exit codes: 0 after SIGTERM, "
-        "130 after Ctrl-C, 1 when an essential service failed for good, 2 when it cannot start. These options "
-        "apply to `ringrift-p2p` without a command; the commands below have their own."
+        "130 after Ctrl-C, 1 when an essential service failed for good, 2 when it cannot start."
     ),
-    "ringrift-p2p up": (
+    "ringrift up": (
         "Files and ways to stop: [a cluster on one machine](../guide/cluster.md). Exit code 0 when `--until-champion` "
         "is reached, after `--minutes` without it, or after SIGTERM; 1 when `--until-champion` was not reached "
         "in time or every node failed for good; 130 after Ctrl-C; 2 when it cannot start. With `--json` each "
@@ -177,18 +176,18 @@ NOTES = {
         "`code`, `reached`, `seconds`, `cpu_s` (of all processes that were started), `files` (canonical nets by "
         "game)."
     ),
-    "ringrift-p2p status": (
-        "This command and those below contact the first of these nodes: `--url`; the socket of `--data-dir`; "
+    "ringrift status": (
+        "This and the other cluster commands contact the first of these nodes: `--url`; the socket of `--data-dir`; "
         "`RINGRIFT_P2P_URL`, `P2P_ORCHESTRATOR_URL` or `RINGRIFT_COORDINATOR_URL`; the node in this folder; "
         "`http://localhost:8770`. Over HTTP they send `RINGRIFT_ADMIN_TOKEN` if it is set. With `--json`: the "
         "[status](../formats/status.md). Exit code 3 if no node responds, 2 if it refuses."
     ),
-    "ringrift-p2p events": (
+    "ringrift events": (
         "Columns: number, time, type ([events](events.md)), source, payload. `--follow` polls every second, "
         "continues after a restart of the node, and ends after a minute without a node. Missing events are "
         "reported on standard error."
     ),
-    "ringrift-p2p doctor": (
+    "ringrift doctor": (
         "How to run it: [the doctor](../guide/doctor.md). Exit code 1 if a check fails; warnings do not "
         "count. With `--json`: `form` (`ringrift.doctor/1`), `ok`, `findings` (`check`, `level`: ok, warn or "
         "fail, `text`, `advice`)."
@@ -203,7 +202,7 @@ HEAD = """\
 # Commands
 
 Generated from the commands themselves by `python -m tests.tidy.cli_reference`.
-`ringrift --install-completion` and `ringrift-p2p --install-completion` set up completion for your shell.
+`ringrift --install-completion` sets up completion for your shell. Options go after the command.
 
 | exit code | meaning |
 |---|---|
@@ -211,6 +210,14 @@ Generated from the commands themselves by `python -m tests.tidy.cli_reference`.
 | 1 | a check found something wrong |
 | 2 | invalid input, or a refusal; standard error says why |
 | 3 | no node responds |
+"""
+SECOND_PROGRAM = """\
+## ringrift-p2p
+
+Without a command, this program is `ringrift run-node`. It also has these commands, with the same options, output and
+exit codes: {names}.
+
+Service files and the messages of nodes use this spelling, because it also works before release 0.5.0.
 """
 
 
@@ -252,9 +259,23 @@ def section(name: str, command: Any) -> str:
 
 def cli_reference() -> str:
     """The whole page."""
-    lines = (("ringrift", app), ("ringrift-p2p", node_app))
-    found = [pair for name, line in lines for pair in commands(name, typer.main.get_command(line))]
-    return "\n".join([HEAD, *(section(name, command) for name, command in found)])
+    program = typer.main.get_command(app)
+    own_names = set(program.commands)
+    program.add_node_commands()
+    node_names = sorted(program.commands.keys() - own_names - {RUN_NODE})
+
+    index = ["| group | commands |", "|---|---|"]
+    sections = []
+    for title, names in HELP_PANELS["ringrift"].items():
+        links = []
+        for name in names:
+            subcommands = dict(commands(f"ringrift {name}", program.commands[name]))
+            first_heading = next(iter(subcommands))
+            links.append(f"[{name}](#{first_heading.replace(' ', '-')})")
+            sections += [section(heading, command) for heading, command in subcommands.items()]
+        index.append(f"| {title} | {', '.join(links)} |")
+    second_program = SECOND_PROGRAM.format(names=", ".join(f"`{name}`" for name in node_names))
+    return "\n".join([HEAD, *index, "", *sections, second_program])
 
 
 if __name__ == "__main__":

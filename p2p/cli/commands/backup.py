@@ -123,7 +123,7 @@ def _print_restored_spending(restored: "RestoreResult") -> None:
         lines.append(f"machines that are assumed to have run on after the backup: {len(restored.rented_machines)}")
     lines += [
         "a node with an API key will destroy the old cluster's machines, so rehearse a restore without one",
-        "renting is off: check your provider's bill for later spending, then run `ringrift-p2p rent FILE`",
+        "renting is off: check your provider's bill for later spending, then run `ringrift rent FILE`",
     ]
     typer.echo("\n".join(lines), err=True)
 

@@ -65,7 +65,7 @@ class ExperimentCliSession:
             path = require_net_file(Path(name).expanduser())
             if request.dry_run:
                 raise InvalidArgumentError(
-                    f"a dry run does not upload {path}; run `ringrift-p2p models upload`, and use its name"
+                    f"a dry run does not upload {path}; run `ringrift models upload`, and use its name"
                 )
             net = NetClient(self._node.client).upload(path, game=request.game)
             typer.echo(f"uploaded {path} as {net.sha256[:12]}", err=True)

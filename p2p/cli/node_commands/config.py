@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p config`: show the settings of a node, and change those of its cluster."""
+"""The commands `ringrift config`: show the settings of a node, and change those of its cluster."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -49,7 +49,7 @@ def show_settings(
     """Show the settings that a node uses: value, source and meaning; or change those of the cluster."""
     if context.invoked_subcommand is not None:
         if path:
-            raise typer.BadParameter(f"put the command first: ringrift-p2p config {context.invoked_subcommand} ...")
+            raise typer.BadParameter(f"put the command first: ringrift config {context.invoked_subcommand} ...")
         return
     if path is not None and as_json:
         raise typer.BadParameter("--json prints all settings; omit the name of the setting or section")

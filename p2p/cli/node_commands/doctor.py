@@ -1,4 +1,4 @@
-"""`ringrift-p2p doctor`: checks whether a node can work here, and prints one line per check with advice."""
+"""`ringrift doctor`: checks whether a node can work here, and prints one line per check with advice."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -97,7 +97,7 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     if count := count_ringrift_jobs_on_host():
         raise PreconditionError(
             f"RingRift is running {count} job{'' if count == 1 else 's'} on this machine, which would distort the "
-            "measurement; pause the node: ringrift-p2p nodes pause NODE --for 15m"
+            "measurement; pause the node: ringrift nodes pause NODE --for 15m"
         )
 
     plan = GpuBenchmarkPlan(game=str(ConfigKey.parse_typed(game)), size=size)

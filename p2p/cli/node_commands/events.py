@@ -1,4 +1,4 @@
-"""`ringrift-p2p events`: prints past events and, with --follow, new ones; `incidents` prints only incidents."""
+"""`ringrift events`: prints past events and, with --follow, new ones; `incidents` prints only incidents."""
 
 import json
 import time

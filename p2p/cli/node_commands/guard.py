@@ -1,4 +1,4 @@
-"""`ringrift-p2p guard`: runs a node and keeps it running."""
+"""`ringrift guard`: runs a node and keeps it running."""
 
 import argparse
 import sys
@@ -10,7 +10,7 @@ PASS_THROUGH_ARGS = {"allow_extra_args": True, "ignore_unknown_options": True, "
 
 
 def guard(context: typer.Context) -> None:
-    """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
+    """Run a node, and restart it when it exits or hangs; takes all options of ringrift run-node."""
     import asyncio
 
     from p2p.local_cluster.watchdog import run_with_watchdog

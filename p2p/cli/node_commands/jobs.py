@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p jobs`: list the jobs or show one, read what it prints, cancel it."""
+"""The commands `ringrift jobs`: list the jobs or show one, read what it prints, cancel it."""
 
 import time
 from contextlib import suppress
@@ -27,7 +27,7 @@ OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding
 
 jobs = typer.Typer(cls=OptionalArgumentGroup, invoke_without_command=True)
 JobArgument = Annotated[str | None, typer.Argument(metavar="ID", help="Show this job, with the reason for its state.")]
-IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Id of the job, as ringrift-p2p jobs shows it.")]
+IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Id of the job, as ringrift jobs shows it.")]
 
 
 @jobs.callback()
@@ -98,7 +98,7 @@ def cancel(
 def validate_job_id(job_id: str) -> str:
     """Return the id of a job if it is safe to use in a path. Raises BadParameter if not."""
     if not job_id.strip(".") or quote(job_id, safe="") != job_id:
-        raise typer.BadParameter(f"{job_id[:100]!r} is not a job id; `ringrift-p2p jobs` lists them")
+        raise typer.BadParameter(f"{job_id[:100]!r} is not a job id; `ringrift jobs` lists them")
     return job_id
 
 

@@ -1,4 +1,4 @@
-"""`ringrift-p2p curves`: shows and exports the learning curves that a cluster keeps."""
+"""`ringrift curves`: shows and exports the learning curves that a cluster keeps."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated

@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p models`: list, upload, download and label the nets of a cluster."""
+"""The commands `ringrift models`: list, upload, download and label the nets of a cluster."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

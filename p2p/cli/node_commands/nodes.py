@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p nodes`: list the nodes, read a node's log, and drain, pause, resume or remove one."""
+"""The commands `ringrift nodes`: list the nodes, read a node's log, and drain, pause, resume or remove one."""
 
 import time
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ nodes = typer.Typer(
     invoke_without_command=True,
 )
 
-NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Name of the node, as ringrift-p2p nodes shows it.")]
+NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Name of the node, as ringrift nodes shows it.")]
 WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until the machine can be switched off.")]
 ForOption = Annotated[
     str | None,
@@ -150,7 +150,7 @@ def _print_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
 def _validate_node_name(node: str) -> str:
     """Return the name of a node if it is safe to use in a path. Raises BadParameter if not."""
     if not node.strip(".") or quote(node, safe="") != node:
-        raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift-p2p nodes` lists them")
+        raise typer.BadParameter(f"{node[:100]!r} is not a node name; `ringrift nodes` lists them")
     return node
 
 

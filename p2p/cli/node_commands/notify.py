@@ -1,4 +1,4 @@
-"""`ringrift-p2p notify test`: has a node send a test notification."""
+"""`ringrift notify test`: has a node send a test notification."""
 
 import typer
 

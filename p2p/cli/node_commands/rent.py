@@ -1,4 +1,4 @@
-"""`ringrift-p2p rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
+"""`ringrift rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
 
 import re
 import shlex
@@ -178,7 +178,7 @@ def rent_at_running_node(
         costs = fetch_costs(target, "/admin/budget", "POST", body)
         effective_settings = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
         warn_keep_awake(effective_settings, "the node was already running, so this command does not prevent sleep")
-        typer.echo("note: the node keeps renting after this command; `ringrift-p2p rent --end-all` stops it", err=True)
+        typer.echo("note: the node keeps renting after this command; `ringrift rent --end-all` stops it", err=True)
     print_costs(costs, as_json=as_json)
 
 
@@ -246,7 +246,7 @@ def warn_machines_left(loaded: "LoadedSettings", ledger: "Ledger | None") -> Non
     typer.echo(
         f"warning: {machines} may still be billed, at {ledger.running_hourly_price:.2f} dollars per hour. "
         f"Machines shut down after {loaded.settings.rental.lost_minutes} minutes without their cluster. "
-        f"To destroy them now, run: ringrift-p2p rent --end-all --data-dir {folder}",
+        f"To destroy them now, run: ringrift rent --end-all --data-dir {folder}",
         err=True,
     )
 

@@ -71,7 +71,7 @@ def print_preview(preview: RentPreview, *, dry_run: bool, as_json: bool) -> None
 
     blockers = list(preview.blockers)
     if not preview.games:
-        blockers.append("all games are paused; run `ringrift-p2p config unset paused_games`")
+        blockers.append("all games are paused; run `ringrift config unset paused_games`")
     if preview.is_new_budget and not forecast.machines:
         blockers.append("no machine fits the budget and the limits; see the notes above")
     if preview.is_new_budget or dry_run:

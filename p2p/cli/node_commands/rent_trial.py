@@ -1,4 +1,4 @@
-"""`ringrift-p2p rent --trial`: rents two machines to test that renting works, and writes a report."""
+"""`ringrift rent --trial`: rents two machines to test that renting works, and writes a report."""
 
 import time
 import uuid
@@ -76,7 +76,7 @@ def _read_stored_result(settings: Settings, request: BudgetChangeRequest) -> Cos
 def _run_at_running_node(target: NodeTarget, request: BudgetChangeRequest) -> CostReport:
     body = request.model_dump(mode="json", exclude_unset=True)
     costs = parse_response(CostReport, call_node(target, "/admin/budget", "POST", body))
-    typer.echo("note: the node finishes the trial even if you leave; `ringrift-p2p rent --end-all` stops it", err=True)
+    typer.echo("note: the node finishes the trial even if you leave; `ringrift rent --end-all` stops it", err=True)
     progress = ProofProgress(partial(typer.echo, err=True))
     while not is_trial_over(costs):
         time.sleep(POLL_S)

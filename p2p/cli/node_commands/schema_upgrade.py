@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p upgrade`: show whether all members run this release, and finalize the upgrade."""
+"""The commands `ringrift upgrade`: show whether all members run this release, and finalize the upgrade."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated

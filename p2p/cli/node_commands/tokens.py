@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p tokens`: let others view the dashboard or add a machine, without the cluster token."""
+"""The commands `ringrift tokens`: let others view the dashboard or add a machine, without the cluster token."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -81,7 +81,7 @@ def revoke(
 
 @tokens.command()
 def use(
-    token: Annotated[str, typer.Argument(metavar="TOKEN", help="The token printed by `ringrift-p2p tokens create`.")],
+    token: Annotated[str, typer.Argument(metavar="TOKEN", help="The token printed by `ringrift tokens create`.")],
     data_dir: NewFolderOption = Path(),
 ) -> None:
     """Prepare a data folder for a node that joins with a token."""

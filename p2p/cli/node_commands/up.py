@@ -1,4 +1,4 @@
-"""`ringrift-p2p up`: runs a cluster of several nodes on this machine, each in its own process."""
+"""`ringrift up`: runs a cluster of several nodes on this machine, each in its own process."""
 
 import sys
 from collections.abc import Iterator, Mapping

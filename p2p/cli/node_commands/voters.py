@@ -1,4 +1,4 @@
-"""The commands `ringrift-p2p voters`: show the voters, and repair the folder of a stopped node by hand."""
+"""The commands `ringrift voters`: show the voters, and repair the folder of a stopped node by hand."""
 
 import sys
 from datetime import UTC, datetime

@@ -87,7 +87,7 @@ def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOpti
         client = NetClient(cluster.node.client, show_progress=line.show)
         if net is None and client.node_has_net_file(str(path), ConfigKey.parse(resolve_game(*options))):
             if path.is_file():
-                line.print_warning(f"note: using {path} on the node; `ringrift-p2p models upload` sends the local file")
+                line.print_warning(f"note: using {path} on the node; `ringrift models upload` sends the local file")
             return path, cluster.choose_game(*options)
         if path.is_file():
             upload = client.upload_without_adding(path, game)
@@ -96,7 +96,7 @@ def _locate_on_remote_node(cluster: ClusterLookup, path: Path, options: GameOpti
     if net is None:
         raise InvalidArgumentError(
             f"{path}: this file does not exist, here or in models/ on the node, and the cluster has no such net; "
-            "`ringrift-p2p models` lists its nets"
+            "`ringrift models` lists its nets"
         )
     return Path(model_path_for_digest(net.sha256)), ConfigKey.parse(net.game)
 

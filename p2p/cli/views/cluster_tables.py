@@ -91,7 +91,7 @@ def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsag
 def render_members(
     nodes: Sequence[NodeRow], usage: Mapping[str, NodeUsageRow], *, list_all: bool = False
 ) -> list[TerminalTable | str]:
-    """Render the output of `ringrift-p2p nodes`.
+    """Render the output of `ringrift nodes`.
 
     A large cluster lists only its leader, its voters and the nodes with a problem, and groups all by hardware.
     """

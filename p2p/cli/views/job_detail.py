@@ -16,7 +16,7 @@ HISTORY_MAX = 20  # how many of a job's latest events are shown
 
 
 def format_job(job: JobDetail) -> list[str]:
-    """Format the output of `ringrift-p2p jobs ID`, without the fields that are unknown or do not apply."""
+    """Format the output of `ringrift jobs ID`, without the fields that are unknown or do not apply."""
     lines = list(_format_fields(_build_summary_fields(job)))
     task = dict(job.spec)
     if job.kind == "selfplay" and task.get("games") == 0:
@@ -30,9 +30,9 @@ def format_job(job: JobDetail) -> list[str]:
         lines += ["", "History" if events == job.history else f"History (the last {HISTORY_MAX} events)"]
         lines += [f"{INDENT}{format_time(event.timestamp)}  {one_line(event.text or event.type)}" for event in events]
     if job.fence:
-        lines += ["", one_line(f"Output: ringrift-p2p jobs log {job.id}")]
+        lines += ["", one_line(f"Output: ringrift jobs log {job.id}")]
     if job.attempts or job.losses:
-        lines.append(one_line(f"Output of failed or lost attempts: ringrift-p2p jobs log {job.id} --previous"))
+        lines.append(one_line(f"Output of failed or lost attempts: ringrift jobs log {job.id} --previous"))
     return lines
 
 

@@ -1,4 +1,4 @@
-"""Formats settings, their changes and their history for `ringrift-p2p config`."""
+"""Formats settings, their changes and their history for `ringrift config`."""
 
 from collections.abc import Iterator, Mapping, Set
 from datetime import UTC, datetime

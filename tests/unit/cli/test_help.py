@@ -1,11 +1,14 @@
 """`--help` and shell completion of both command lines."""
 
+import re
+
 import pytest
 import typer
 from typer.testing import CliRunner
 
 from p2p.cli import main, node
 from p2p.cli.command_groups import HELP_PANELS
+from tests.support.system.cli_runner import run_cli
 
 
 @pytest.mark.parametrize("app", [main.app, node.app])
@@ -30,6 +33,8 @@ def test_flags_show_no_value(app, words):
         (main.app, "ringrift tou", "tournament"),
         (main.app, "ringrift train --data", "--data-dir"),
         (main.app, "ringrift play --game hex8_3", "hex8_3p"),
+        (main.app, "ringrift stat", "status"),
+        (main.app, "ringrift config hist", "history"),
         (node.app, "ringrift-p2p stat", "status"),
         (node.app, "ringrift-p2p config hist", "history"),
         (node.app, "ringrift-p2p config set --data", "--data-dir"),
@@ -38,3 +43,20 @@ def test_flags_show_no_value(app, words):
 def test_the_shell_completes_commands_options_and_games(app, line, expected):
     variables = {"COMPLETE": "complete_bash", "COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
     assert CliRunner().invoke(app, env=variables, complete_var="COMPLETE").output.split() == [expected]
+
+
+def test_ringrift_lists_the_commands_of_both_programs_and_a_dozen_come_first():
+    names = [*typer.main.get_command(main.app).commands, *typer.main.get_command(node.app).commands, "run-node"]
+    panels = run_cli("--help").stdout.split("╭─ ")[2:]  # The usage line and the options precede them.
+    listed_names = [re.findall(r"(?m)^│ (\S+)", panel) for panel in panels]
+    assert listed_names == [list(panel) for panel in HELP_PANELS["ringrift"].values()]
+    assert sorted(name for panel in listed_names for name in panel) == sorted(names), "a name is missing or used twice"
+    assert len(listed_names[0]) == 12
+
+
+@pytest.mark.parametrize(("line", "exit_code"), [("jobs log 1", 3), ("run-node --set node.cores=many", 2)])
+def test_both_spellings_give_the_same_message_and_exit_code(tmp_path, line, exit_code):
+    result = run_cli(*line.split(), "--data-dir", tmp_path)
+    released = run_cli(*line.removeprefix("run-node").split(), "--data-dir", tmp_path, command=node.main)
+    assert result.returncode == released.returncode == exit_code
+    assert result.stderr == released.stderr

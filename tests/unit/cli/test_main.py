@@ -72,7 +72,7 @@ def test_bench_prints_one_json_object():
 def test_play_loads_neither_network_nor_learning_libraries():
     code = (
         "import sys; from p2p.cli.main import app; app(['play', '--agents', 'random'], standalone_mode=False)\n"
-        "print(sorted({'aiohttp', 'torch', 'asyncio'} & set(sys.modules)))"
+        "print(sorted({'aiohttp', 'torch', 'asyncio', 'p2p.cli.node'} & set(sys.modules)))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "[]"
