@@ -77,7 +77,8 @@ class NodeHttp(NodeClient):
                 reason = "it closed the connection; it may expect https"
             error_class = NodeNotRunningError if isinstance(error, ConnectionRefusedError) else NodeUnreachable
             raise error_class(
-                f"no node is responding at {self.url} ({reason}); start one with `ringrift-p2p`, or {self.url_advice}"
+                f"no node is responding at {self.url} ({reason}); "
+                f"start one with `ringrift run-node`, or {self.url_advice}"
             ) from error
 
     def _describe_missing_route(self, path: str) -> str:

@@ -7,6 +7,7 @@ node come from its own status. Nothing is measured here.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from managers.deciders.voter_policy import GROUP
 from managers.events.records import ActivityLine, short_digest
 from managers.report.diagnostics.problems import unpaused_games
 from managers.report.status_records import JobStatusRow, NodeStatus
@@ -48,8 +49,18 @@ class LocalClusterSnapshot:
     @property
     def is_starting(self) -> bool:
         """Whether the nodes are still finding each other, so that a missing majority is no cause for alarm."""
-        is_up = self.has_started or all(node.is_healthy for node in self.nodes)
+        is_up = self.has_started or (all(node.is_healthy for node in self.nodes) and self._has_chosen_voters)
         return not is_up and self.uptime_s < STARTUP_S and not any(node.restarts for node in self.nodes)
+
+    @property
+    def _has_chosen_voters(self) -> bool:
+        """Whether the Raft group is complete, or the cluster is too small to have one.
+
+        New nodes are healthy at first, but lack a majority for some seconds while they become voters.
+        """
+        if len(self.nodes) < GROUP:
+            return True
+        return all(node.status is not None and len(node.status.voters) >= GROUP for node in self.nodes)
 
     @property
     def leader_status(self) -> NodeStatus | None:

@@ -1,5 +1,6 @@
 """`ringrift up`: runs a cluster of several nodes on this machine, each in its own process."""
 
+import shlex
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2p.cli.program_paths import locate_program
 from p2p.cli.shared_options import GameListOption, ProfileOption, SetOption
 
 if TYPE_CHECKING:
@@ -226,9 +228,9 @@ def run_and_display_cluster(spec: "LocalClusterSpec", folder: Path, *, plain: bo
         activity = f"training {', '.join(spec.games)}" if spec.names_games else "training"
         display.show_message(f"{len(spec.plans)} nodes are {activity} in {folder}; press Ctrl-C to stop")
         if (first_node := spec.plans[0]).tls is not None:
-            display.show_message(
-                f"to query a node: SSL_CERT_FILE={first_node.tls[0]} ringrift-p2p status --url {first_node.url}"
-            )
+            certificate = shlex.quote(str(first_node.tls[0]))
+            command = f"{locate_program('ringrift')} status --url {first_node.url}"
+            display.show_message(f"to query a node: SSL_CERT_FILE={certificate} {command}")
         result = asyncio.run(run_cluster(spec, display))
 
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -272,7 +274,8 @@ def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapp
     for game, paths in files.items():
         lines += [f"champion of {game}: {path}" for path in paths]
     for game, paths in files.items():
-        lines.append(f"play against it: ringrift play --game {game} --agents human,{paths[0]}:{PLAY_SIMS}")
+        agents = shlex.quote(f"human,{paths[0]}:{PLAY_SIMS}")
+        lines.append(f"play against it: {locate_program('ringrift')} play --game {game} --agents {agents}")
     status = result.view.leader_status
     if status is not None:
         lines += describe_champions(status)

@@ -33,13 +33,12 @@ from p2p.node.data_folder import (
     detect_consensus_mode,
     open_stopped_node_state,
 )
+from p2p.transport.client.unix_socket import FIRST_NODE
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.registry import ModelRegistry
-
-FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
 
 
 @dataclass(frozen=True, slots=True)

@@ -154,8 +154,8 @@ class LiveDisplay(Generic[StatusT]):
         self._writer.enqueue(lambda: self._live.update(self._view(status), refresh=True))
 
     def show_message(self, text: str) -> None:
-        """Print a message above the display."""
-        self._writer.enqueue(lambda: self._live.console.print(Text(one_line(text))))
+        """Print a message above the display. It gets no line breaks, so that a command or URL in it can be copied."""
+        self._writer.enqueue(lambda: self._live.console.print(Text(one_line(text)), soft_wrap=True))
 
     def _stop_and_print_last(self) -> None:
         """Stop redrawing and leave the last state on the terminal."""

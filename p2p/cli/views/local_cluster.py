@@ -1,5 +1,6 @@
 """Renders a local cluster: as a live display, as plain summary lines, or as JSON lines."""
 
+import shlex
 from collections.abc import Callable, Hashable, Iterator
 from typing import TextIO
 
@@ -12,6 +13,7 @@ from managers.report.status_records import NodeStatus
 from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.base import StateRecord
+from p2p.cli.program_paths import add_program_paths, locate_program
 from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.views.responsive_table import DASH, TerminalTable
 from p2p.cli.views.status import (
@@ -54,7 +56,8 @@ def render_cluster(view: LocalClusterSnapshot) -> RenderableType:
     leader = view.leader_status
     parts: list[RenderableType] = [_render_header(view)]
     if leader is not None:
-        parts += [*render_advice(leader), game_configs_table(leader)]
+        parts += [Text(add_program_paths(advice.plain), advice.style) for advice in render_advice(leader)]
+        parts.append(game_configs_table(leader))
         parts.append(render_section("expected", format_next_milestones(leader)))
         parts.append(render_section("busy", list(_format_running_jobs(view))))
     parts += [_render_nodes_table(view), render_section("leader", [describe_leader(view)])]
@@ -92,7 +95,9 @@ def summarize_cluster(view: LocalClusterSnapshot) -> dict[Hashable, str]:
     if view.goal and leader is not None and leader.champions:
         lines += describe_missing_champions(view)
     summary: dict[Hashable, str] = {line: line for line in lines}
-    return summary if leader is None else summary | summarize_game_configs(leader)
+    if leader is not None:
+        summary |= summarize_game_configs(leader)
+    return {key: add_program_paths(line) for key, line in summary.items()}
 
 
 def describe_liveness(node: LocalNodeSnapshot) -> str:
@@ -119,7 +124,8 @@ def _render_header(view: LocalClusterSnapshot) -> Text:
     leader = view.leader_status
     if leader is not None and leader.halt is not None:
         text = one_line(f"halted by {leader.halt.by}: {leader.halt.reason}")
-        header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leader.data_dir}`", "bold yellow")
+        command = f"{locate_program('ringrift')} loop --resume --data-dir {shlex.quote(leader.data_dir)}"
+        header.append(f"\n{text}; resume with `{command}`", "bold yellow")
     return header
 
 
@@ -133,7 +139,7 @@ def _format_running_jobs(view: LocalClusterSnapshot) -> Iterator[str]:
 def _format_wait_reasons(view: LocalClusterSnapshot, leader: NodeStatus | None) -> list[str]:
     lines = list(describe_missing_champions(view)) if view.goal else []
     if leader is not None:
-        lines += format_wait_reasons(leader)
+        lines += map(add_program_paths, format_wait_reasons(leader))
     return [*lines, view.kernels] if view.kernels else lines
 
 

@@ -1,6 +1,8 @@
 """SocketClient: calls the node that runs in a data folder, through its Unix socket."""
 
 import json
+import os
+import shlex
 import socket
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -17,6 +19,7 @@ from p2p.transport.socket_path import read_socket_record
 from ringrift_core.config.environment import copy_environment, read_secret
 from ringrift_core.errors import RingriftError
 
+FIRST_NODE = "node-1"  # the subfolder of the first node of `ringrift up`
 # After these error codes nothing was done, and the request may succeed with the user's token.
 NEEDS_TOKEN_CODES = {"not_leader", "no_credential"}
 
@@ -74,18 +77,25 @@ class SocketClient(NodeClient):
 
     def _connect(self, unix_socket: socket.socket) -> int:
         """Connect to the node and return its process id. Raises NodeNotRunningError if nothing is listening."""
-        folder = self.data_dir.absolute()
-        message = f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"
         record = read_socket_record(self.data_dir)
         if record is None:
-            raise NodeNotRunningError(message)
+            raise NodeNotRunningError(self._describe_missing_node())
         try:
             unix_socket.connect(record.socket)
         except PermissionError:
             raise NodeNotRunningError(f"no permission to reach {self.label}: run this as the node's user") from None
         except OSError:
-            raise NodeNotRunningError(message) from None
+            raise NodeNotRunningError(self._describe_missing_node()) from None
         return record.pid
+
+    def _describe_missing_node(self) -> str:
+        folder = self.data_dir.absolute()
+        first_node = folder / FIRST_NODE
+        if os.path.isdir(first_node):  # Path.is_dir would raise an error in a folder of another user.
+            remedy = f"it holds a local cluster, so use --data-dir {shlex.quote(str(first_node))}"
+        else:
+            remedy = f"check --data-dir, or start one: ringrift run-node --data-dir {shlex.quote(str(folder))}"
+        return f"no node is running in {folder}; {remedy}"
 
 
 async def request_json(

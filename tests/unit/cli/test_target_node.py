@@ -56,13 +56,19 @@ def test_one_node_is_asked():
 
 def test_where_no_node_answers_it_is_said_what_to_do(tmp_path: Path):
     with pytest.raises(
-        NodeUnreachable, match=r"Connection refused.*start one with `ringrift-p2p`, or use another --url"
+        NodeUnreachable, match=r"Connection refused.*start one with `ringrift run-node`, or use another --url"
     ):
         call_node(resolve_node_target("http://127.0.0.1:1", None, {}), "/status")
     with pytest.raises(
         NodeUnreachable,
-        match=(f"no node is running in {tmp_path}; check --data-dir, or start one: ringrift-p2p --data-dir"),
+        match=(f"no node is running in {tmp_path}; check --data-dir, or start one: ringrift run-node --data-dir"),
     ):
+        call_node(NodeTarget(data_dir=tmp_path), "/status")
+
+
+def test_the_folder_of_a_local_cluster_points_to_its_first_node(tmp_path: Path):
+    (tmp_path / "node-1").mkdir()
+    with pytest.raises(NodeUnreachable, match=f"local cluster, so use --data-dir {tmp_path}/node-1$"):
         call_node(NodeTarget(data_dir=tmp_path), "/status")
 
 

@@ -1,6 +1,8 @@
 """What `ringrift-p2p up` refuses before it starts anything, and what it says at the end."""
 
 import socket
+import subprocess
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -77,7 +79,8 @@ def test_certificates_are_refused(tmp_path: Path):
         reject_custom_certificate(NodeSettings(tls_cert=tmp_path / "a", tls_key=tmp_path / "b"))
 
 
-def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
+def test_the_last_words_name_the_files_and_how_to_play(monkeypatch):
+    monkeypatch.setenv("PATH", sysconfig.get_path("scripts"))
     ending = LocalClusterResult(0, True, 600.0, LocalClusterSnapshot((), ("hex8_2p",), 600.0))
     words = format_final_summary(ending, 900.0, {"hex8_2p": ("/a/canonical_hex8_2p.pth", "/b/canonical_hex8_2p.pth")})
     assert words[0] == "took 10 min, and 15 min of CPU time across all processes"
@@ -86,6 +89,22 @@ def test_the_last_words_name_the_files_and_how_to_play(tmp_path: Path):
         "champion of hex8_2p: /b/canonical_hex8_2p.pth",
     ]
     assert words[3] == "play against it: ringrift play --game hex8_2p --agents human,/a/canonical_hex8_2p.pth:64"
+
+
+@pytest.mark.parametrize("folder_on_path", ["my venv", "another venv", "empty"])
+def test_the_command_to_play_can_be_pasted_into_a_shell(tmp_path, monkeypatch, folder_on_path):
+    for folder, script in (("my venv", 'printf "%s\\n" "$@"'), ("another venv", "exit 1")):
+        program = tmp_path / folder / "ringrift"
+        program.parent.mkdir()
+        program.write_text(f"#!/bin/sh\n{script}\n")
+        program.chmod(0o755)
+    monkeypatch.setattr(sysconfig, "get_path", lambda _name: tmp_path / "my venv")
+    monkeypatch.setenv("PATH", str(tmp_path / folder_on_path))
+
+    result = LocalClusterResult(0, True, 1.0, LocalClusterSnapshot((), ("hex8_2p",), 1.0))
+    line = format_final_summary(result, 1.0, {"hex8_2p": ("/Ann's $nets/a.pth",)})[-1]
+    arguments = subprocess.check_output(["/bin/sh", "-c", line.removeprefix("play against it: ")], text=True)
+    assert arguments.splitlines() == ["play", "--game", "hex8_2p", "--agents", "human,/Ann's $nets/a.pth:64"]
 
 
 def test_settings_of_the_file_that_up_replaces_are_named(tmp_path):

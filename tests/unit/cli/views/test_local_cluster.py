@@ -2,6 +2,7 @@
 
 import io
 import json
+import sysconfig
 from dataclasses import replace
 from pathlib import Path
 
@@ -153,6 +154,28 @@ def test_a_missing_majority_is_shown_only_after_the_start():
         assert "node-1: failing" in CLUSTER_RENDERER.summary(view).values()
 
 
+def test_the_start_lasts_until_the_nodes_have_become_voters():
+    healthy = said("node-1")
+    names = tuple(plan.name for plan in PLANS)
+    follower = healthy.model_copy(update={"voters": names})
+    for voter_count in range(4):
+        founder = healthy.model_copy(update={"voters": names[:voter_count]})
+        view = replace(sight(founder, follower, follower), uptime_s=10.0)
+        assert view.is_starting is (voter_count < 3)
+
+    without_voters = sight(healthy, healthy, healthy)
+    assert not without_voters.is_starting, "the start has a time limit"
+    assert not replace(without_voters, nodes=without_voters.nodes[:2], uptime_s=10.0).is_starting
+
+
+def test_advice_has_the_path_of_a_program_that_the_shell_would_not_find(monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    health = said("node-1").health.model_copy(update={"status": "failing", "reasons": ("no majority",)})
+    text = " ".join(shown(sight(said("node-1", health=health), None, None)))
+    assert f"{sysconfig.get_path('scripts')}/ringrift-p2p" in text
+    assert "`ringrift" not in text
+
+
 def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
     loop = single_node()
     job = loop.start_selfplay()
@@ -167,7 +190,7 @@ def test_plain_lines_report_progress_in_fifths():
         for count in range(100):
             step = CandidateStage(number=0, share=count / 100, text=f"{count} new games")
             game = status.games[0].model_copy(update={"step": step, "games_per_h": 1000 + count})
-            view = sight(*[status.model_copy(update={"games": (game,)})] * 3, aim="")
+            view = sight(*[status.model_copy(update={"games": (game,)})] * 3, aim="", has_started=True)
             screen.show_status(replace(view, uptime_s=30.0 * count))
     nodes, *progress = out.getvalue().splitlines()
     assert nodes.startswith("3 of 3 nodes responding")
