@@ -4,15 +4,19 @@ The intervals assume a number of games that was fixed beforehand; after a test t
 """
 
 from collections.abc import Sequence
-from math import sqrt
+from functools import lru_cache
+from math import atan, exp, lgamma, pi, sqrt, tan
+from statistics import NormalDist
 
 import numpy as np
-from scipy.special import betaincinv, stdtrit
+from numpy.polynomial.legendre import leggauss
 
 from ringrift_core.errors import InvalidArgumentError
 
 CONFIDENCE = 0.95
 Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
+QUADRATURE_POINTS = 32
+NEWTON_STEPS = 20  # enough for probabilities up to 0.9999
 
 
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
@@ -20,6 +24,8 @@ def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tup
 
     Raises InvalidArgumentError if there are no games.
     """
+    from scipy.special import betaincinv  # noqa: PLC0415 - nodes import this module, and must not load scipy
+
     if not 0 <= won <= games or games < 1:
         raise InvalidArgumentError(f"cannot compute a win rate from {won} of {games} games")
     if not 0 < confidence < 1:
@@ -56,9 +62,21 @@ def wilson_interval(mean: float, games: float, freedom: float, confidence: float
     return max(0.0, middle - half_width), min(1.0, middle + half_width)
 
 
+@lru_cache(maxsize=4096)
 def student_quantile(probability: float, freedom: float) -> float:
-    """The quantile of Student's t distribution; scipy.stats has it too, but takes half a second to import."""
-    return float(stdtrit(freedom, probability))
+    """Return a quantile of Student's t distribution, without loading scipy."""
+    # With t = sqrt(freedom) * tan(angle), the density of the angle is scale * cos(angle) ** (freedom - 1).
+    scale = exp(lgamma((freedom + 1) / 2) - lgamma(freedom / 2)) / sqrt(pi)
+    points, weights = leggauss(QUADRATURE_POINTS)
+
+    # Newton's method starts at the normal quantile. The density falls from there on, so no step overshoots.
+    angle = atan(NormalDist().inv_cdf(probability) / sqrt(freedom))
+    for _ in range(NEWTON_STEPS):
+        densities = scale * np.cos(angle * (points + 1) / 2) ** (freedom - 1)
+        cumulative = 0.5 + angle / 2 * float(weights @ densities)
+        slope = scale * float(np.cos(angle)) ** (freedom - 1)
+        angle += (probability - cumulative) / slope
+    return sqrt(freedom) * tan(angle)
 
 
 def design_effect(counts: Sequence[int]) -> float:
