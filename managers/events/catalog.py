@@ -290,6 +290,16 @@ class ChampionRated(GameConfigEvent):
     fails_no_net_baseline: bool = False
 
 
+class ExperimentEnded(GameConfigEvent):
+    """An experiment has finished, failed or been cancelled; `summary` has its verdict."""
+
+    type = DataEventType.EXPERIMENT_ENDED
+    experiment_id: Positive
+    outcome: Label
+    summary: Text
+    winner: Positive | None = None
+
+
 class CurriculumRebalanced(Event):
     """The configurations' shares of selfplay changed."""
 
@@ -507,6 +517,7 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             RegressionDetected,
             EloUpdated,
             ChampionRated,
+            ExperimentEnded,
             SettingsChanged,
             CurriculumRebalanced,
             LoopHalted,

@@ -1,6 +1,7 @@
 """Describes an event in one sentence, and rates how much it matters to people; pure."""
 
 import math
+import re
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
@@ -16,6 +17,7 @@ OUTCOMES = frozenset(
         DataEventType.MODEL_PROMOTED,
         DataEventType.MODEL_PROMOTION_FAILED,
         DataEventType.CHAMPION_RATED,
+        DataEventType.EXPERIMENT_ENDED,
         DataEventType.LOOP_HALTED,
         DataEventType.LOOP_RESUMED,
         DataEventType.SETTINGS_CHANGED,
@@ -58,12 +60,16 @@ NODE_EVENT_TYPES = frozenset(
     }
 )
 GB = 1e9
+EXTRA_PERIOD = re.compile(r"(?<=[^.\s/][.!?…])\.(?=\s|$)")  # follows a quoted reason that already ends a sentence
+SERVICE_STATES = {"failed": "has failed", "backoff": "is waiting to restart", "abandoned": "did not stop in time"}
 
 
 def event_importance(event: Event) -> Importance:
     """Classify an event as an outcome, a problem, or a step on the way."""
     if isinstance(event, catalog.ConditionEvent) and event.severity == Severity.INFO:
         return "outcome"
+    if isinstance(event, catalog.ExperimentEnded) and event.outcome == "failed":
+        return "trouble"
     if event.type in OUTCOMES or (isinstance(event, catalog.EvaluationCompleted) and event.passed):
         return "outcome"  # for a lost gauntlet, MODEL_PROMOTION_FAILED is the outcome
     if event.type in PROBLEM_TYPES or (isinstance(event, catalog.DaemonStatusChanged) and _is_service_down(event)):
@@ -72,7 +78,7 @@ def event_importance(event: Event) -> Importance:
 
 
 def describe_event(event: Event) -> str:
-    """Describe an event in one sentence.
+    """Describe an event in one sentence of plain text, which names its game if it has one.
 
     Any program can publish an event. So the sentence names the publishing node, unless the event comes from the
     replicated state or is about that node itself.
@@ -83,7 +89,21 @@ def describe_event(event: Event) -> str:
     is_about_publisher = event.type in NODE_EVENT_TYPES and getattr(event, "node_id", None) in {None, publisher}
     if isinstance(event, catalog.ConditionEvent):
         is_about_publisher |= text.removeprefix("Resolved: ").startswith(f"{publisher}: ")
+
+    text = EXTRA_PERIOD.sub("", text.replace("`", '"'))
+    game = getattr(event, "config_key", None)
+    if game is not None and game not in text:
+        text = f"{text.removesuffix('.')} ({game})."
     return text if event.seq is not None or not publisher or is_about_publisher else f"{publisher} reports: {text}"
+
+
+def describe_experiment_end(game: str, number: int, summary: str) -> str:
+    """Put an experiment's game and number before the summary of its result."""
+    return f"{game}, experiment {number}: {summary}"
+
+
+def _format_games(count: int, noun: str = "game") -> str:
+    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def _is_service_down(event: catalog.DaemonStatusChanged) -> bool:
@@ -99,9 +119,8 @@ def _retry_note(event: catalog.WorkFailed | catalog.WorkLost) -> str:
 
 
 def _describe_gauntlet_result(event: catalog.EvaluationCompleted) -> str:
-    wins_text = (
-        "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {event.games_played} games"
-    )
+    games = _format_games(event.games_played)
+    wins_text = "" if event.win_rate is None else f": it won {_format_percent(event.win_rate)} of {games}"
     verdict = "passed" if event.passed else "did not pass"
     return f"{event.config_key}: candidate {short_digest(event.model_sha256)} {verdict} its gauntlet{wins_text}."
 
@@ -117,8 +136,8 @@ def _describe_service(event: catalog.DaemonStatusChanged) -> str:
     if not _is_service_down(event):
         return f"{event.daemon}{_format_node_suffix(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
-    state = "stalled" if event.stalled else event.status
-    return f"{event.daemon}{_format_node_suffix(event)} is {state}{reason}."
+    state = "is stalled" if event.stalled else SERVICE_STATES.get(event.status, f"is {event.status}")
+    return f"{event.daemon}{_format_node_suffix(event)} {state}{reason}."
 
 
 def _describe_training_progress(event: catalog.TrainingProgress) -> str:
@@ -132,7 +151,7 @@ def _describe_gauntlet_progress(event: catalog.EvaluationProgress) -> str:
     opponent = event.opponent or "its opponents"
     if opponent in ABLATIONS:
         opponent = OpponentRole(opponent).label
-    games = f"{event.games_played or 0} games against {opponent}"
+    games = f"{_format_games(event.games_played or 0)} against {opponent}"
     return f"{event.config_key}: testing a candidate, {games}{wins_text}."
 
 
@@ -154,7 +173,9 @@ _TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
         DataEventType.WORK_FAILED: lambda event: f"{event.work_id} failed: {event.reason}. {_retry_note(event)}",
         DataEventType.WORK_LOST: lambda event: f"{event.work_id} was interrupted: {event.reason}. {_retry_note(event)}",
         DataEventType.WORK_CANCELLED: lambda event: f"{event.work_id} was cancelled: {event.reason}.",
-        DataEventType.SELFPLAY_COMPLETE: lambda event: f"{event.config_key}: {event.games_completed:,} new games.",
+        DataEventType.SELFPLAY_COMPLETE: lambda event: (
+            f"{event.config_key}: {_format_games(event.games_completed, 'new game')}."
+        ),
         DataEventType.TRAINING_THRESHOLD_REACHED: lambda event: (
             f"{event.config_key} has enough games for the next training run."
         ),
@@ -190,6 +211,9 @@ _TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
             f"{event.config_key}: {short_digest(event.model_id)} is rated {event.new_elo:.0f} Elo."
         ),
         DataEventType.CHAMPION_RATED: lambda event: f"{event.config_key}: {event.summary}.",
+        DataEventType.EXPERIMENT_ENDED: lambda event: describe_experiment_end(
+            event.config_key, event.experiment_id, event.summary
+        ),
         DataEventType.CURRICULUM_REBALANCED: lambda _: "Selfplay time was rebalanced among the configurations.",
         DataEventType.SETTINGS_CHANGED: lambda event: f"{event.by} changed the settings: {event.changes}.",
         DataEventType.LOOP_HALTED: lambda event: f"{event.by or 'Someone'} halted all jobs: {event.reason}.",
@@ -211,7 +235,7 @@ _TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
             f"{event.config_key}: the champion's file on {event.node_id} is damaged."
         ),
         DataEventType.DATA_SYNC_COMPLETED: lambda event: (
-            f"{event.config_key}: {event.node_id} has copied {event.games_copied} games from other nodes."
+            f"{event.config_key}: {event.node_id} has copied {_format_games(event.games_copied)} from other nodes."
         ),
         DataEventType.EVENTS_MISSED: lambda event: (
             f"{event.node_id} missed events {event.first_seq} to {event.last_seq}."

@@ -7,6 +7,7 @@ in publishers.py.
 
 from collections.abc import Callable, Iterator, Mapping
 
+from managers.deciders.learning.experiment_verdicts import compare_variants, describe_result, find_winner
 from managers.deciders.learning.signal_computer import elo_with_margin
 from managers.events.base import DataEventType, Event
 from managers.events.catalog import EVENTS
@@ -28,12 +29,37 @@ TypedPayloads = Iterator[tuple[DataEventType, Payload]]
 def derive_events(before: ClusterState, after: ClusterState, result: CommandResult) -> tuple[Event, ...]:
     """Derive the events of an accepted command, in order. A refused command has none."""
     events: list[Event] = []
-    for transition in result.transitions:
-        for name, payload in _transition_payloads(transition, before, after):
-            known_fields = {key: value for key, value in payload.items() if value is not None}
-            metadata = {"at": after.now, "source": SOURCE, "seq": result.seq, "index": len(events)}
-            events.append(EVENTS[name].model_validate({**known_fields, **metadata}))
+    for name, payload in _command_payloads(before, after, result):
+        known_fields = {key: value for key, value in payload.items() if value is not None}
+        metadata = {"at": after.now, "source": SOURCE, "seq": result.seq, "index": len(events)}
+        events.append(EVENTS[name].model_validate({**known_fields, **metadata}))
     return tuple(events)
+
+
+def _command_payloads(before: ClusterState, after: ClusterState, result: CommandResult) -> TypedPayloads:
+    for transition in result.transitions:
+        yield from _transition_payloads(transition, before, after)
+    # Nodes of 0.4.0 know no transition for the end of an experiment. Its event comes last, so that all others have the
+    # same ids on those nodes.
+    if after.experiments is not before.experiments:
+        yield from _experiment_events(before, after)
+
+
+def _experiment_events(before: ClusterState, after: ClusterState) -> TypedPayloads:
+    for number, experiment in after.experiments.items():
+        was_running = number in before.experiments and before.experiments[number].is_running
+        if experiment.is_running or not was_running:
+            continue
+        results = compare_variants(after, experiment)
+        winner = find_winner(results)
+        payload: Payload = {
+            "config_key": experiment.plan.design.game,
+            "experiment_id": number,
+            "outcome": experiment.status.value,
+            "summary": truncate(describe_result(experiment, results)),
+            "winner": None if winner is None else winner.number,
+        }
+        yield DataEventType.EXPERIMENT_ENDED, payload
 
 
 def _transition_payloads(transition: StateTransition, before: ClusterState, after: ClusterState) -> TypedPayloads:

@@ -16,6 +16,7 @@ from managers.state.records.learners import Learner
 from managers.state.records.settings import SettingsChangeSource, SettingsRevision
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.ratings.estimates import format_elo
+from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 
 WeightedText = tuple[Importance, str]
 
@@ -151,8 +152,11 @@ def _describe_promotion(learner: Learner) -> WeightedText:
     elo = "" if rating is None else f", Elo {format_elo(rating.elo, rating.margin, rating.bound, learner.elo_scale)}"
     if reign.kind == "bundled":
         return "outcome", f"starting from the bundled net{elo}: {reign.reason}"
+    champion = f"new champion {format_net_name(learner, reign.sha256)}{elo}"
+    if reign.reason.startswith(FORCED_PREFIX):
+        return "outcome", f"{champion}, promoted without a gauntlet ({reign.reason.removeprefix(FORCED_PREFIX)})"
     by_hand = "" if reign.kind == "gate" else ", promoted by hand"
-    return "outcome", f"new champion {format_net_name(learner, reign.sha256)}{elo}{by_hand}: {reign.reason}"
+    return "outcome", f"{champion}{by_hand}: {reign.reason}"
 
 
 def _describe_rollback(learner: Learner) -> WeightedText:

@@ -3,7 +3,7 @@
 They are derived from the base's run, so experiments of every release have them.
 """
 
-from managers.deciders.learning.training_coordinator import LATER_RATE
+from managers.deciders.learning.experiment_verdicts import read_base_value
 from managers.experiments.arms import TESTABLE
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import Experiment
@@ -11,7 +11,6 @@ from managers.state.records.settings import SettingValue
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_patch import cluster_values
 
-RUN_FIELDS = {"batch_size": "batch", "ema_decay": "ema"}  # where a run's field is not named like its setting
 # The loop may choose these settings, and a run does not show whether it did.
 TUNED = frozenset({"training.steps", "training.batch_size", "training.size"})
 
@@ -20,17 +19,7 @@ def read_base_values(state: ClusterState, experiment: Experiment) -> dict[str, S
     """The values with which the base trains, by setting; none for a match."""
     if not experiment.plan.design.runs:
         return {}
-    run = experiment.plan.design.runs[0]
-    values = {}
-    for key in TESTABLE:
-        name = key.removeprefix("training.")
-        values[key] = getattr(run, RUN_FIELDS.get(name, name))
-    if run.parent is not None:
-        parent = state.learner(run.game).nets.get(run.parent)
-        values["training.size"] = parent and parent.arch
-        # A run with a parent uses the configured learning rate times LATER_RATE.
-        values["training.learning_rate"] = run.learning_rate / LATER_RATE
-    return values
+    return {key: read_base_value(state, experiment, key) for key in TESTABLE}
 
 
 def find_changed_values(state: ClusterState, settings: Settings, experiment: Experiment) -> dict[str, SettingValue]:

@@ -1,8 +1,15 @@
 """Describes an experiment: its plan, progress, cost and verdict."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import asdict, replace
 
+from managers.deciders.learning.experiment_verdicts import (
+    VariantResult,
+    compare_variants,
+    describe_result,
+    find_winner,
+    format_completed_count,
+)
 from managers.deciders.scheduling.trial_scheduler import SHARES_MAX, admitted_experiments
 from managers.experiments.arms import format_values, stable_net_name
 from managers.experiments.base_settings import find_changed_values, read_base_values
@@ -11,23 +18,17 @@ from managers.experiments.schemas import ExperimentReport, TrialReport, VariantR
 from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import describe_job_end_reason
-from managers.state.records.experiments import Experiment, ExperimentPlan, ExperimentStatus
+from managers.state.records.experiments import Experiment, ExperimentPlan
 from managers.state.records.jobs import ASSIGNED
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_patch import Values
 from ringrift_core.evaluation.matches.significance import (
     POWER,
-    compare_across_seeds,
-    compare_players,
     count_games,
     count_wins,
     min_detectable_elo,
 )
 from ringrift_core.game.config_key import ConfigKey
-
-# Running and cancelled experiments get no verdict. Stopping as soon as the confidence interval looks good would declare
-# far more than 5 % false winners.
-WITH_VERDICT = frozenset({ExperimentStatus.FINISHED, ExperimentStatus.FAILED})
 
 
 def build_report(state: ClusterState, experiment: Experiment, settings: Settings) -> ExperimentReport:
@@ -37,16 +38,16 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
     usage = experiment.usage
     base = read_base_values(state, experiment)
     changed = find_changed_values(state, settings, experiment)
-    variants = tuple(
-        _add_base(_build_variant_report(experiment, number), base, changed) for number in range(1, len(plan.arms))
-    )
-    better_variants = [variant for variant in variants if variant.verdict == "better"]
-    winner = max(better_variants, key=lambda variant: variant.wins, default=None)
+    results = compare_variants(state, experiment)
+    winner = find_winner(results)
+    variants = tuple(_build_variant_report(plan, result, base, changed) for result in results)
+    # The summary quotes a variant's text together with its warning about a changed base.
+    results = [replace(result, text=variant.text) for result, variant in zip(results, variants, strict=True)]
 
     used_share = usage.used_s / usage.capacity_s if usage.capacity_s else 0.0
     used, budget = (format_cost(seconds, plan.slot_unit_name) for seconds in (usage.used_s, plan.budget_s))
     is_running = experiment.is_running
-    summary = _describe_progress(state, experiment) if is_running else _describe_verdict(experiment, variants, winner)
+    summary = _describe_progress(state, experiment) if is_running else describe_result(experiment, results)
     return ExperimentReport(
         id=experiment.id,
         name=plan.name,
@@ -58,6 +59,7 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
         summary=summary,
         plan=tuple(_describe_plan(state, plan, base)),
         cost=f"Cost: {used} (budget: {budget}), on {used_share:.0%} of the cluster (share: {plan.share:.0%}).",
+        base=plan.arms[0].label,
         variants=variants,
         winner=None if winner is None else winner.number,
         adopted=_adopted_variant(state, experiment),
@@ -74,38 +76,24 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
     )
 
 
-def _build_variant_report(experiment: Experiment, number: int) -> VariantReport:
-    arms = experiment.plan.arms
-    outcomes = [result.outcome for result in experiment.results.values()]
-    label = arms[number].label
-    matches = [outcome.counts[number - 1] for outcome in outcomes]
-    if not matches:
-        return VariantReport(number=number, **dict(arms[number]), text=f"{label}: no games have finished.")
-
-    if experiment.plan.design.runs:
-        comparison = compare_across_seeds(matches, len(arms) - 1)
-    else:
-        comparison = compare_players([sum(column) for column in zip(*matches, strict=True)], len(arms) - 1)
-
-    text = comparison.describe(label, arms[0].label)
-    if experiment.status not in WITH_VERDICT:
-        text = f"{label}, preliminary: {comparison.difference_text}."
-        comparison = replace(comparison, verdict="undecided")
-    if diverged := sum(number in outcome.diverged for outcome in outcomes):
-        text += f" Its training diverged with {count_with_noun(diverged, 'seed')}; those games count as lost."
-    return VariantReport(number=number, **dict(arms[number]), **asdict(comparison), text=text, diverged=diverged)
-
-
-def _add_base(variant: VariantReport, base: Values, changed: Values) -> VariantReport:
-    """Add what the variant was compared with, and a warning if the cluster has moved on to other values."""
-    untested = {key: value for key, value in changed.items() if (key, value) not in variant.settings.items()}
-    text = variant.text
+def _build_variant_report(plan: ExperimentPlan, result: VariantResult, base: Values, changed: Values) -> VariantReport:
+    """Report a result with the base's values, and warn if the cluster has moved on to other values."""
+    arm = plan.arms[result.number]
+    untested = {key: value for key, value in changed.items() if (key, value) not in arm.settings.items()}
+    warning = ""
     if untested:
         before = format_values({key: base[key] for key in untested})
-        text += f" The base had {before}, but the cluster now has {format_values(untested)}."
-    replaced = {key: base.get(key) for key in variant.settings}
-    outdated = any(key in untested for key in replaced)
-    return variant.model_copy(update={"base_settings": replaced, "outdated": outdated, "text": text})
+        warning = f"The base had {before}, but the cluster now has {format_values(untested)}."
+    return VariantReport(
+        number=result.number,
+        **dict(arm),
+        **asdict(result.comparison),
+        text=f"{result.text} {warning}".strip(),
+        diverged=result.diverged,
+        base_settings={key: base.get(key) for key in arm.settings},
+        base_warning=warning,
+        outdated=any(key in untested for key in arm.settings),
+    )
 
 
 def _build_trial_reports(experiment: Experiment) -> Iterator[TrialReport]:
@@ -158,18 +146,10 @@ def _describe_plan(state: ClusterState, plan: ExperimentPlan, base_values: Value
     yield f"Smallest detectable difference: about {_detectable_elo(plan):.0f} Elo (found {POWER:.0%} of the time)."
 
 
-def _format_completed_count(experiment: Experiment) -> str:
-    design = experiment.plan.design
-    if design.runs:
-        return f"{len(experiment.results):,} of {design.trials:,} seeds"
-    games_per_trial = design.blocks * ConfigKey.parse(design.game).players
-    return f"{len(experiment.results) * games_per_trial:,} of {design.trials * games_per_trial:,} games"
-
-
 def _describe_progress(state: ClusterState, experiment: Experiment) -> str:
     if experiment.id not in state.experiments:
         return "Dry run: nothing was started."
-    return f"{_format_completed_count(experiment)} finished. {_describe_activity(state, experiment)}"
+    return f"{format_completed_count(experiment)} finished. {_describe_activity(state, experiment)}"
 
 
 def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
@@ -186,15 +166,3 @@ def _describe_activity(state: ClusterState, experiment: Experiment) -> str:
     if not experiment.usage.slots:
         return f"Waiting for a machine that offers a {unit} for experiments."
     return f"Waiting for a free {unit}." if jobs or not experiment.results else "Pausing to stay within its share."
-
-
-def _describe_verdict(experiment: Experiment, variants: Sequence[VariantReport], winner: VariantReport | None) -> str:
-    progress = _format_completed_count(experiment)
-    if experiment.status is ExperimentStatus.CANCELLED:
-        return f"Cancelled after {progress}, without a verdict."
-    stop_note = f" Stopped after {progress}: {experiment.reason}." if experiment.reason else ""
-    if not experiment.results:
-        return f"No verdict.{stop_note}"
-    if len(variants) == 1:
-        return variants[0].text + stop_note
-    return (f"Winner: {winner.text}" if winner else "No variant was shown to be better than the base.") + stop_note

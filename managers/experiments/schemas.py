@@ -59,6 +59,7 @@ class VariantReport(StateRecord):
     high: float | None = None
     diverged: int = 0  # number of seeds whose training diverged; their games count as lost
     base_settings: dict[str, SettingValue] = Field(default_factory=dict)  # the base's values of `settings`
+    base_warning: str = ""  # names the settings in which the cluster no longer trains like the base
     outdated: bool = False  # adopting it would replace a value that it was not compared with
 
 
@@ -99,6 +100,7 @@ class ExperimentReport(StateRecord):
     used_s: float
     share: float
     used_share: float
+    base: str = ""  # the label of the base; nodes of 0.4.0 send none
 
 
 class ExperimentList(StateRecord):

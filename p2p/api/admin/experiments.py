@@ -10,6 +10,7 @@ from managers.deciders.settings_changes import settings_patch_for_undo
 from managers.experiments import schemas
 from managers.experiments.arms import TESTABLE
 from managers.experiments.planner import plan_experiment
+from managers.experiments.report_builder import build_report
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddNet, AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.records.experiments import Experiment, ExperimentStatus
@@ -71,13 +72,12 @@ class ExperimentsApi:
             except (RulesError, ConfigError) as error:
                 raise RequestError(str(error)) from None
 
-            # The first report is slow, so build it before the start: a client that gives up leaves nothing running.
-            report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
+            experiment = Experiment(id=0, plan=plan, created_at=node.clock())
             if not body.dry_run:
                 await self._add_bundled_parent(body.parent, plan.design)
                 await self._commit_or_refuse(StartExperiment(plan=plan))
-                report = await self._build_report(node.state.experiments[max(node.state.experiments)])
-        return json_response(report)
+                experiment = node.state.experiments[max(node.state.experiments)]
+        return json_response(await self._build_report(experiment))
 
     async def _add_bundled_parent(self, parent: str | None, design: TrialDesign) -> None:
         """Add the parent net to the cluster's nets if it is missing there, because trials fetch it by digest."""
@@ -95,9 +95,12 @@ class ExperimentsApi:
         body = await parse_request_body(request, schemas.AdoptRequest)
         experiment = self._require_experiment(request)
         variant = _choose_variant_to_adopt(await self._build_report(experiment), body)
+        reason = f"adopted from experiment {experiment.id}"
+        if variant.base_warning:
+            reason += ", although the settings had changed since its start"
         return await self._settings.apply_change(
             request,
-            SettingsWriteBase(reason=f"adopted from experiment {experiment.id}"),
+            SettingsWriteBase(reason=reason),
             lambda _: SettingsPatch(variant.settings),
             wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
         )
@@ -130,8 +133,6 @@ class ExperimentsApi:
 def _build_reports(
     state: ClusterState, settings: Settings, experiments: Iterable[Experiment]
 ) -> tuple[schemas.ExperimentReport, ...]:
-    from managers.experiments.report_builder import build_report  # noqa: PLC0415 - statistics take a second to import
-
     return tuple(build_report(state, experiment, settings) for experiment in experiments)
 
 

@@ -156,7 +156,7 @@ def adopt(
     from p2p.cli.experiment.node_connection import connect_or_start_node
 
     with connect_or_start_node(url, data_dir, as_json=as_json) as session:
-        session.print_settings_change(session.client.adopt(number, variant, force=force))
+        session.adopt_variant(number, variant, force=force)
 
 
 @experiment.command()

@@ -99,6 +99,15 @@ class ExperimentCliSession:
             table.add_row(report.id, report.game, report.name, status, report.summary)
         Console().print(table if table.rows else "No experiments yet; start one with `ringrift experiment train`.")
 
+    def adopt_variant(self, number: int, variant: int | None, *, force: bool) -> None:
+        """Adopt a variant, and warn if the cluster's settings were no longer those of the base."""
+        report = self.client.get(number)
+        result = self.client.adopt(number, variant, force=force)
+        adopted_number = variant or report.winner or 1
+        if warning := report.variants[adopted_number - 1].base_warning:
+            typer.echo(f"warning: {warning}", err=True)
+        self.print_settings_change(result)
+
     def print_settings_change(self, result: ConfigChangeResult) -> None:
         """Print a change of the settings."""
         typer.echo(result.model_dump_json() if self._as_json else "\n".join(format_settings_change(result)))

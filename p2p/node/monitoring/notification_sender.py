@@ -11,14 +11,23 @@ from http import HTTPStatus
 
 from pydantic import ValidationError
 
+from managers.deciders.learning.experiment_verdicts import WITH_VERDICT, compare_variants, describe_result
+from managers.events.event_text import describe_experiment_end
 from managers.local_node import LocalNode
 from managers.report.diagnostics.headline import describe_new_champion
-from managers.report.diagnostics.notification_planning import NOTIFY_AFTER_S, Notification, NotificationLogEntry
+from managers.report.diagnostics.notification_planning import (
+    NOTIFY_AFTER_S,
+    TEXT_MAX,
+    Notification,
+    NotificationLogEntry,
+)
 from managers.report.diagnostics.outages import RESTART_S, OutageDetector
 from managers.report.learning.strength_text import describe_strength
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
+from managers.state.printable_line import one_line
+from managers.state.records.experiments import EXPERIMENTS_MAX
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
 from p2p.notify.notifier import Notifier, StandaloneSenderPolicy
@@ -49,6 +58,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         self._board = board
         self._outages = outages
         self._announced_until = node.clock()
+        self._verdicts: dict[str, Notification] = {}  # by topic, so that each verdict is computed once
 
     def cluster_id(self) -> str:
         """The id of the cluster."""
@@ -67,10 +77,11 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         return RESTART_S if self._outages.is_any_node_restarting else NOTIFY_AFTER_S
 
     def announcements(self) -> Iterator[Notification]:
-        """Yield a message for each promotion and rating since this node started.
+        """Yield a message for each verdict of an experiment, promotion and rating since this node started.
 
         Those that a leader of an older release has already announced are skipped.
         """
+        yield from self._announce_verdicts()
         for game in self._board.status.games:
             champion = game.champion
             if champion is None or champion.kind == "bundled":
@@ -91,6 +102,22 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         receivers_by_peer = await asyncio.gather(*(self._exchange_sent_logs(peer, notifier) for peer in peers))
         own_rank = senders.index(self.name)
         return {digest for digests in receivers_by_peer[:own_rank] for digest in digests}
+
+    def _announce_verdicts(self) -> Collection[Notification]:
+        state = self._node.state
+        for experiment in state.experiments.values():
+            ended_at = experiment.ended_at or 0.0
+            if experiment.status not in WITH_VERDICT or ended_at <= self._announced_until:
+                continue
+            # The log has a limited number of topics, so later experiments reuse them.
+            topic = f"experiment {experiment.id % EXPERIMENTS_MAX}"
+            known = self._verdicts.get(topic)
+            if known is None or known.entries[topic].at < ended_at:
+                summary = describe_result(experiment, compare_variants(state, experiment))
+                text = describe_experiment_end(experiment.plan.design.game, experiment.id, summary)
+                entries = {topic: NotificationLogEntry(at=ended_at)}
+                self._verdicts[topic] = Notification("experiment", one_line(text, TEXT_MAX), entries)
+        return self._verdicts.values()
 
     async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
         own_logs = notifier.sent_logs

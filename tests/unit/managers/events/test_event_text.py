@@ -1,5 +1,6 @@
 """Every event has a sentence, and a weight by which people choose."""
 
+import re
 from typing import get_args
 
 import pytest
@@ -42,6 +43,18 @@ def test_every_event_is_a_sentence_also_when_most_is_unknown(name: DataEventType
     assert text.endswith(".")
     assert "None" not in text
     assert event_importance(event) in get_args(Importance)
+
+
+@pytest.mark.parametrize("name", list(DataEventType))
+def test_every_event_names_its_game_and_quotes_other_texts_cleanly(name: DataEventType):
+    event = least(name)
+    values = {"config_key": GAME, "status": "failed"}
+    values |= dict.fromkeys(("reason", "summary", "changes"), "Run `ringrift doctor`.")
+    values |= dict.fromkeys(("games_played", "games_completed", "games_copied"), 1)
+    changes = {field: value for field, value in values.items() if field in type(event).model_fields}
+    text = describe_event(event.model_copy(update=changes))
+    assert (GAME in text) == ("config_key" in changes)
+    assert not re.search(r"`|\.[.:,]|\. [a-z]|\b1 (new )?games|is failed", text)
 
 
 def test_a_promotion_says_how_strong_the_champion_is():

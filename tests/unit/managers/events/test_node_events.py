@@ -19,6 +19,7 @@ from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import GauntletOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
+from tests.property.state_model.plain_experiments import PLAN
 from tests.support.builders.cluster_state import (
     GAME,
     StateBuilder,
@@ -233,7 +234,10 @@ def test_events_of_a_node_bear_its_name_and_the_routers_clock():
 
 
 def of_transitions() -> set[DataEventType]:
-    return {event.type for event in everything().every}
+    cluster = everything()
+    cluster.do(asked.StartExperiment(plan=PLAN))
+    cluster.do(asked.EndExperiment(experiment=1, status="cancelled"))
+    return {event.type for event in cluster.every}
 
 
 def of_a_node() -> set[DataEventType]:

@@ -1,11 +1,15 @@
 """Experiments with the real planner, deciders and state, in virtual time."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from managers.audit.shard_acceptance import replay_window_start
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
+from managers.events.event_text import describe_event, event_importance
+from managers.events.transition_events import derive_events
 from managers.experiments.planner import plan_experiment
 from managers.experiments.report_builder import build_report
 from managers.experiments.schemas import AdoptRequest, ExperimentRequest
@@ -15,6 +19,7 @@ from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.records.tasks import TrialOutcome
 from p2p.api.admin.experiments import _choose_variant_to_adopt
 from p2p.exchange.retention.net_eviction import unneeded_nets
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.setting_scopes import validate_cluster_values
@@ -250,6 +255,7 @@ def test_a_verdict_does_not_outlive_its_base(name, base, tested, later):
     lab.configure({key: later})
     warning = f"The base had {key}={base}, but the cluster now has {key}={later}."
     assert warning in lab.report().summary
+    assert lab.report().variants[0].base_warning == warning
     with pytest.raises(RequestError, match=f"{warning}.*--force"):
         _choose_variant_to_adopt(lab.report(), AdoptRequest())
     assert _choose_variant_to_adopt(lab.report(), AdoptRequest(force=True)).outdated
@@ -307,3 +313,32 @@ def test_players_are_fixed_at_the_start():
 def test_a_bad_request_names_its_cause(fields, message):
     with pytest.raises((RulesError, ConfigError), match=message):
         Lab().plan(**fields)
+
+
+@pytest.mark.parametrize(
+    ("status", "weight", "expected"),
+    [
+        ("finished", "outcome", "training.learning_rate=0.003 is better than the base (0.002): +191 Elo"),
+        ("failed", "trouble", "training.learning_rate=0.003 is better than the base (0.002): +191 Elo"),
+        ("cancelled", "outcome", "Cancelled after 3 of 3 seeds"),
+    ],
+)
+def test_the_end_is_one_event_and_a_verdict_is_also_a_notification(status, weight, expected):
+    lab = Lab()
+    lab.start(share=1, seeds=3)
+    for job in lab.tick():
+        lab.do(lab.completion(job))
+    running = lab.state
+    result = lab.do(commands.EndExperiment(experiment=1, status=status))
+    ended = lab.state
+    (event,) = derive_events(running, ended, result)
+    assert describe_event(event).startswith(f"{GAME}, experiment 1: {expected}")
+    assert event_importance(event) == weight
+
+    result = lab.do(commands.StartExperiment(plan=lab.plan()))
+    assert derive_events(ended, lab.state, result) == ()
+
+    node = SimpleNamespace(name="n1", clock=lambda: 0.0, state=lab.state)
+    sender = ClusterNotificationSender(node, None, None, None, str)
+    texts = [notification.text for notification in sender._announce_verdicts()]
+    assert texts == ([] if status == "cancelled" else [describe_event(event)])

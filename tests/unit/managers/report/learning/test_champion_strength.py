@@ -53,7 +53,8 @@ def test_the_direct_result_comes_before_the_elo(cluster):
 
 def test_a_rating_is_announced_after_the_promotion(cluster):
     board = SimpleNamespace(status=build_status(cluster))
-    sender = ClusterNotificationSender(SimpleNamespace(name="n1", clock=lambda: START), None, board, None, str)
+    node = SimpleNamespace(name="n1", clock=lambda: START, state=cluster.state)
+    sender = ClusterNotificationSender(node, None, board, None, str)
     (promotion,) = sender.announcements()
     rate_champion(cluster)
     board.status = build_status(cluster)
