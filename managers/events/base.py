@@ -112,6 +112,9 @@ class DataEventType(StrEnum, metaclass=_OpenEnumType):
     CONDITION_CLEARED = "CONDITION_CLEARED"
     LEADER_CHANGED = "LEADER_CHANGED"
     NODE_RESTARTED = "NODE_RESTARTED"
+    RENTAL_STARTED = "RENTAL_STARTED"
+    BUDGET_THRESHOLD_REACHED = "BUDGET_THRESHOLD_REACHED"
+    RENTAL_ENDED = "RENTAL_ENDED"
 
     # aliases: the enum returns the first member with the same value
     GAME_BATCH_READY = "SELFPLAY_COMPLETE"

@@ -487,6 +487,28 @@ class NodeRestartedAfterCrash(Event):
     down_seconds: Seconds | None = None
 
 
+class RentalStarted(Event):
+    """The node `node_id` has ordered machines while none was rented."""
+
+    type = DataEventType.RENTAL_STARTED
+    node_id: Label
+
+
+class BudgetThresholdReached(Event):
+    """50 or 80 % of the budget is spent. Guests can read events, so the amounts are only in `/summary` and `/costs`."""
+
+    type = DataEventType.BUDGET_THRESHOLD_REACHED
+    share: Share
+
+
+class RentalEnded(Event):
+    """All rented machines are being released; `cause` is budget_used_up, shutdown_requested or a RentalEndCause."""
+
+    type = DataEventType.RENTAL_ENDED
+    cause: Label
+    summary: Text
+
+
 INCIDENT_TYPES = frozenset(
     kind.type for kind in (ConditionRaised, ConditionCleared, LeaderChanged, NodeRestartedAfterCrash)
 )
@@ -536,6 +558,9 @@ EVENTS: Mapping[DataEventType, type[Event]] = MappingProxyType(
             ConditionCleared,
             LeaderChanged,
             NodeRestartedAfterCrash,
+            RentalStarted,
+            BudgetThresholdReached,
+            RentalEnded,
         )
     }
 )

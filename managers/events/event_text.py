@@ -24,6 +24,9 @@ OUTCOMES = frozenset(
         DataEventType.UPGRADE_FINALIZED,
         DataEventType.LEADER_CHANGED,
         DataEventType.CONDITION_CLEARED,
+        DataEventType.RENTAL_STARTED,
+        DataEventType.BUDGET_THRESHOLD_REACHED,
+        DataEventType.RENTAL_ENDED,
     }
 )
 PROBLEM_TYPES = frozenset(
@@ -243,6 +246,9 @@ _TEXTS: Mapping[DataEventType, Callable[[Any], str]] = MappingProxyType(
         DataEventType.CONDITION_RAISED: lambda event: event.summary,
         DataEventType.CONDITION_CLEARED: lambda event: event.summary,
         DataEventType.LEADER_CHANGED: lambda event: f"{event.node_id} is the new leader, replacing {event.previous}.",
+        DataEventType.RENTAL_STARTED: lambda _: "Renting has started.",
+        DataEventType.BUDGET_THRESHOLD_REACHED: lambda event: f"{_format_percent(event.share)} of the budget is spent.",
+        DataEventType.RENTAL_ENDED: lambda event: event.summary,
         DataEventType.NODE_RESTARTED: _describe_restart,
         DataEventType.STATE_REPLACED: lambda event: f"{event.node_id}: {event.reason}.",
     }

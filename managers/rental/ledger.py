@@ -188,6 +188,14 @@ class GainTracking(StateRecord):
     paused_games: tuple[Game, ...] = ()
 
 
+class GameUsage(StateRecord):
+    """What the jobs of each game cost on rented machines in an interval; report/summary/costs.py records it."""
+
+    start: Time
+    end: Time
+    dollars: dict[str, Dollars]  # by game, without idle machines and traffic
+
+
 class Ledger(StateRecord):
     """Everything that a cluster has rented."""
 
@@ -223,6 +231,7 @@ class Ledger(StateRecord):
     surplus_since: Time | None = None  # since when more machines have been rented than the cluster can use
     trained_elo: Elo | None = None  # the latest `ClusterView.trained_elo`; None while nothing is rented
     rented_elo: Elo = 0.0  # how much that has risen while machines were rented
+    game_usage: tuple[GameUsage, ...] = ()  # the oldest first
 
     @field_validator("form")
     @classmethod
@@ -234,6 +243,11 @@ class Ledger(StateRecord):
     def updated_at(self) -> float:
         """The time of the latest charge or order, which tells the newer of two copies."""
         return max([self.charged_at, *(rental.planned_at for rental in self.rentals.values())])
+
+    @property
+    def last_rented_at(self) -> float:
+        """The latest time at which a machine was rented, or 0 if that was not recorded."""
+        return self.game_usage[-1].end if self.game_usage else 0.0
 
     @property
     def listing_allowance_s(self) -> float:

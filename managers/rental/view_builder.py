@@ -46,7 +46,7 @@ def build_cluster_view(
     limit = find_demand_limit(state, settings, observed.efficiency)
     progress = None
     if settings.rental.follow_gains:
-        progress = {game: _measure_progress(state, settings, game) for game in settings.active_games}
+        progress = {game: measure_progress(state, settings, game) for game in settings.active_games}
     nodes = {
         node: RentedNodeActivity(
             is_heard=node not in observed.silent,
@@ -92,7 +92,8 @@ def _list_net_sizes(state: ClusterState) -> dict[str, str]:
     return {game: learner.nets[learner.current].arch for game, learner in learners if learner.current is not None}
 
 
-def _measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
+def measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
+    """Find out whether a game is gaining, has stalled, or has jobs that keep failing."""
     learner = state.learner(game)
     gain_times = (gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
     gained_at = max(gain_times, default=0.0)

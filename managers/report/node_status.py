@@ -29,7 +29,7 @@ from managers.promotion.records import PromotionTicket
 from managers.promotion.results import opponent_results
 from managers.report import cluster_status, status_records
 from managers.report.diagnostics.gpu_problems import find_gpu_conditions
-from managers.report.diagnostics.problems import derive_conditions, escalate_severity
+from managers.report.diagnostics.problems import derive_conditions, escalate_severity, find_rental_idleness
 from managers.report.explanations import describe_gpu_efficiency, describe_learning_settings
 from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
 from managers.report.learning.champion_strength import explain_missing_rating
@@ -184,6 +184,8 @@ def _derive_dated_conditions(inputs: StatusInputs, status: status_records.NodeSt
     nodes = inputs.known_nodes
     gpu_conditions = find_gpu_conditions(inputs.state, inputs.now, nodes.gpus, nodes.machines)
     for condition in (*derive_conditions(status, inputs.waits), *gpu_conditions):
+        if condition.type is ConditionType.NO_COMPUTE and find_rental_idleness(inputs.conditions):
+            continue
         since = condition.since or inputs.condition_since.get(condition.key, inputs.now)
         yield escalate_severity(condition.model_copy(update={"since": since}), status)
 

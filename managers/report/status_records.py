@@ -26,6 +26,7 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloBoun
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
 SHORTENED_LISTS = ("jobs", "waits", "findings", "missing", "recent", "recent_events", "peers", "notes", "conditions")
+LATEST_LAST_LISTS = frozenset({"recent", "recent_events"})  # these are shortened from the front
 CANDIDATES_MAX = 5  # how many of each game's latest candidates are listed
 JOBS_MAX = 100
 DAEMONS_MAX = 64
@@ -363,7 +364,8 @@ def encode_status(status: NodeStatus) -> bytes:
         changes: dict[str, object] = {}
         for name in SHORTENED_LISTS:
             rows = getattr(status, name)
-            changes[name] = rows[: len(rows) // divisor]
+            kept_count = len(rows) // divisor
+            changes[name] = rows[len(rows) - kept_count :] if name in LATEST_LAST_LISTS else rows[:kept_count]
         requests = status.promotion_status.requests[: REQUESTS_MAX // divisor]
         changes["promotion_status"] = status.promotion_status.model_copy(update={"requests": requests})
         content = status.model_copy(update=changes).model_dump_json().encode()

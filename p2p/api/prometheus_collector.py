@@ -13,11 +13,14 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from managers.cluster.usage_records import WasteCause
+from managers.rental.ledger import Ledger, RentalPhase
 from managers.report.diagnostics.advice import MEMBER_ROW, count_advice_kinds
 from managers.report.diagnostics.problems import has_majority, own_conditions, unschedulable_nodes
 from managers.report.learning.listings import rated_digests
 from managers.report.status_lists import CANONICAL
 from managers.report.status_records import GameStatus, NodeStatus
+from managers.report.summary.costs import find_rental_stage, split_cost, total_hourly_cost
+from managers.report.summary.records import RentalStage
 from managers.runtime.condition import ConditionType
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
@@ -43,12 +46,18 @@ class NodeMetricsCollector:
     """Collects the metrics for one scrape."""
 
     def __init__(
-        self, status: NodeStatus, state: ClusterState, counts: RequestCounts, baselines: Mapping[str, float]
+        self,
+        status: NodeStatus,
+        state: ClusterState,
+        counts: RequestCounts,
+        baselines: Mapping[str, float],
+        ledger: Ledger | None = None,
     ) -> None:
         self._status = status
         self._state = state
         self._counts = counts
         self._baselines = baselines
+        self._ledger = ledger
 
     def collect(self) -> Iterator[Metric]:
         """Yield every metric with its samples."""
@@ -58,6 +67,7 @@ class NodeMetricsCollector:
         yield from self._collect_job_metrics()
         yield from self._collect_member_metrics()
         yield from self._collect_gpu_efficiency()
+        yield from self._collect_spending()
         yield from self._collect_local_metrics()
         yield from collect_duty_metrics(self._status.duties)
         yield from self._collect_http_metrics()
@@ -93,6 +103,20 @@ class NodeMetricsCollector:
         decisions.add_metric(["rejected"], sum(self._read_game_tally(game, "verdict.failed") for game in GAMES))
         decisions.add_metric(["undecided"], sum(self._read_game_tally(game, "verdict.undecided") for game in GAMES))
         yield decisions
+
+    def _collect_spending(self) -> Iterator[Metric]:
+        ledger = self._ledger
+        if ledger is None or find_rental_stage(ledger) is RentalStage.NONE:
+            return
+        yield scalar_gauge("rental_spent_dollars", "Total spent on rented machines.", ledger.spent_dollars)
+        yield scalar_gauge("rental_budget_dollars", "The limit on that total.", ledger.plan.budget_dollars)
+        rate = total_hourly_cost(ledger, self._status.at)
+        yield scalar_gauge("rental_dollars_per_hour", "Present cost of rented machines, with traffic.", rate)
+        counts = Counter(rental.phase for rental in ledger.rentals.values())
+        machines = ((phase.value, counts[phase]) for phase in RentalPhase)
+        yield labeled_gauge("rental_machines", "Rented machines, by phase.", "phase", machines)
+        game_costs = split_cost(ledger, ledger.spent_dollars, since=0.0).items()
+        yield labeled_gauge("rental_game_dollars", "Each game's estimated part of the total.", "config", game_costs)
 
     def _collect_game_metrics(self) -> Iterator[Metric]:
         games = self._status.games
@@ -234,10 +258,11 @@ def render_metrics(
     state: ClusterState,
     counts: RequestCounts = NO_REQUESTS,
     baselines: Mapping[str, float] | None = None,
+    ledger: Ledger | None = None,
 ) -> bytes:
     """Render all metrics in Prometheus' text format. `baselines` has the baseline Elo that users have set, by game."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodeMetricsCollector(status, state, counts, baselines or {}))
+    registry.register(NodeMetricsCollector(status, state, counts, baselines or {}, ledger))
     return generate_latest(registry)
 
 

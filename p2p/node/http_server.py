@@ -60,6 +60,7 @@ from p2p.api.public.nodes import NodeRowCache, ResourceUsageApi, node_list_handl
 from p2p.api.public.play import HumanPlayApi, LessonsReviewsApi
 from p2p.api.public.ratings import rating_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
+from p2p.api.public.summary import summary_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, openapi_handlers, serve_on_listeners
@@ -214,7 +215,8 @@ class NodeHttpServer:
         games = GameLookupApi(self.play, node.exchange, facade)
         settings_api = SettingsApi(facade, node.settings_sync)
         return {
-            **status_handlers(facade, metrics),
+            **status_handlers(facade, metrics, lambda: node.renting.ledger),
+            **summary_handlers(facade, queries, lambda: node.renting.ledger, time.monotonic),
             **livez_readyz_handlers(self._get_unready_reason),
             **event_handlers(facade.journal, node.local.router, self._streams),
             **config_handlers(facade),

@@ -26,6 +26,7 @@ from managers.rental.plan_edits import apply_budget_at_start, describe_plan_valu
 from managers.rental.provider import MachineLaunchSpec, Provider
 from managers.rental.traffic_costs import READING_S
 from managers.rental.view_builder import RenterObservations
+from managers.report.summary.costs import record_game_usage
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import every
@@ -155,6 +156,7 @@ class RentalService:
     async def _manage_machines(self) -> None:
         if (renter := self.renter) is not None:
             with self._duty.track_attempt():
+                renter.ledger = record_game_usage(renter.ledger, self._node.state, self._node.clock())
                 charged_at = renter.ledger.charged_at
                 await renter.manage_machines()
                 if renter.ledger.charged_at == charged_at:

@@ -20,6 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.prometheus_collector import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
+from tests.support.builders.nights import good_night
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 from tests.unit.p2p.api.test_prometheus_collector import DOCUMENTED
@@ -37,9 +38,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), MeteredFleet().start_all()
     conditions = [Condition(type=ConditionType.BACKUP_STALLED, severity=level, message="") for level in Severity]
     status = fleet.status_after(6).model_copy(update={"conditions": conditions})
-    lines = render_metrics(status, fleet.cluster.state).decode().splitlines(keepends=True)
+    lines = render_metrics(status, fleet.cluster.state, ledger=good_night().ledger).decode().splitlines(keepends=True)
     with (scraped / "node-1.txt").open("a") as file:
-        file.writelines(line for line in lines if re.search('ringrift_gpu_|"waste"', line))
+        file.writelines(line for line in lines if re.search('ringrift_gpu_|ringrift_rental_|"waste"', line))
         file.writelines(line.replace(" 1.0", " 0") for line in lines if line.startswith("ringrift_conditions"))
         file.write('ringrift_production_model_bundled_win_ratio{model_id="square8_2p"} 0.38\n')
     with (

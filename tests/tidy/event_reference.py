@@ -105,6 +105,8 @@ FIELDS = {
     "sample_count": "new samples",
     "samples": "samples of the shard, or of the window",
     "samples_trained": "samples processed, including repetitions",
+    "cause": "why renting has ended",
+    "share": "the spent share of the budget",
     "severity": "`minor` (20 Elo), `moderate` (35), `severe` (50) or `critical` (75); of a condition: `info`, "
     "`warning` or `critical`",
     "shard_sha256": "digest of the shard",

@@ -102,6 +102,39 @@ def test_an_end_is_reported_once_and_outlasts_a_restart(cluster, owner):
     assert owner.market.existing() == []
 
 
+def test_a_budget_is_announced_from_start_to_end_and_is_never_an_outage(cluster, webhook):
+    owner = Owner(cluster)
+    cluster.settings += (f"notify.url={webhook.url}", "node.disable_local_tasks=true")
+    owner.rent()
+    cluster.wait(lambda: cluster.request("a", path="/advice")["headline"]["id"] == "rental")
+    assert cluster.request("a", path="/summary")["recommendation"]["action"] == "wait"
+
+    for dollars in (30.0, 49.99):
+        cluster.nodes["a"].renting.renter.ledger = owner.ledger.model_copy(update={"past_dollars": dollars})
+        time.sleep(2)
+    cluster.wait(lambda: webhook.payloads)
+    cluster.stop("a")
+    owner.rent()
+    time.sleep(5)
+    (payload,) = webhook.payloads
+    assert payload["kind"] == "rental"
+    assert "of $50.00 spent. Renting has ended because the budget is used up." in payload["text"]
+    events = cluster.request("a", path="/events?types=RENTAL_STARTED,BUDGET_THRESHOLD_REACHED,RENTAL_ENDED")["events"]
+    assert [event["type"] for event in events if event["payload"].get("share") != 0.8] == [
+        "RENTAL_STARTED",
+        "BUDGET_THRESHOLD_REACHED",
+        "RENTAL_ENDED",
+    ]
+
+
+def test_a_node_that_does_not_rent_shows_the_cost_and_a_guest_does_not(cluster, owner):
+    guest = owner.join_machine()
+    cluster.start("b", ("a",))
+    cluster.wait(lambda: cluster.request("b", path="/summary").get("cost", {}).get("stage") == "running")
+    assert cluster.request(guest, path="/summary")["cost"]["dollars"] is None
+    assert "unknown period" in str(cluster.request("b", path="/summary?period=soon"))
+
+
 def test_a_damaged_ledger_does_not_renew_the_budget(cluster, owner):
     cluster.stop("a")
     cluster.nodes["a"].local.folder.rental.write_text("{")

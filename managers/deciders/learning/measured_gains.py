@@ -33,22 +33,22 @@ def find_gains(learner: Learner) -> list[Reign]:
     gains: list[Reign] = []
     reference: EloEstimate | None = None  # the rating to beat; it moves only with a gain, so that small steps add up
     latest: EloEstimate | None = None
-    for reign in _list_surviving_reigns(learner):
+    for reign in list_surviving_reigns(learner):
         rating = learner.ladder_ratings.get(reign.sha256)
         latest = rating or latest
         if rating is not None and rating.fails_no_net_baseline:
             is_gain = False
         elif reign.kind == "gate":
-            is_gain = not _is_stronger(reference, rating)  # it may have beaten only a weak forced champion
+            is_gain = not is_stronger(reference, rating)  # it may have beaten only a weak forced champion
         else:
-            is_gain = _is_stronger(rating, reference)
+            is_gain = is_stronger(rating, reference)
         if is_gain:
             gains.append(reign)
         if is_gain or reference is None:
             reference = rating
 
     # A gain has been lost if that champion is clearly stronger than the latest rated one.
-    return [gain for gain in gains if not _is_stronger(learner.ladder_ratings.get(gain.sha256), latest)]
+    return [gain for gain in gains if not is_stronger(learner.ladder_ratings.get(gain.sha256), latest)]
 
 
 def find_confirmed_gains(learner: Learner) -> list[Reign]:
@@ -59,7 +59,7 @@ def find_confirmed_gains(learner: Learner) -> list[Reign]:
     """
     gains: list[Reign] = []
     reference: LadderRating | None = None  # the rating to beat
-    for reign in _list_surviving_reigns(learner):
+    for reign in list_surviving_reigns(learner):
         rating = learner.ladder_ratings.get(reign.sha256)
         if reference is None or reference.vs_bundled.share < RATED_SHARE_MIN:
             if reign.kind == "gate":
@@ -128,7 +128,7 @@ def _smallest_gain_elo(rating: LadderRating, reference: LadderRating) -> float:
 
 def _find_last_progress(learner: Learner) -> NetRecord | None:
     """Return the latest champion that is at most UNCONFIRMED_MAX promotions after a confirmed gain or the start."""
-    reigns = _list_surviving_reigns(learner)
+    reigns = list_surviving_reigns(learner)
     if not reigns:
         return None
     gains = find_confirmed_gains(learner)
@@ -176,7 +176,7 @@ def _count_samples(learner: Learner, nets: Iterable[NetRecord]) -> int:
     return samples
 
 
-def _list_surviving_reigns(learner: Learner) -> list[Reign]:
+def list_surviving_reigns(learner: Learner) -> list[Reign]:
     """The first reign of each champion, without those that a return to an earlier champion has undone."""
     first_reigns = {reign.sha256: reign for reign in reversed(learner.reigns)}
     digests: list[str] = []
@@ -187,7 +187,7 @@ def _list_surviving_reigns(learner: Learner) -> list[Reign]:
     return [first_reigns[sha256] for sha256 in digests]
 
 
-def _is_stronger(rating: EloEstimate | None, other: EloEstimate | None) -> bool:
+def is_stronger(rating: EloEstimate | None, other: EloEstimate | None) -> bool:
     """Whether the whole interval of a rating lies above that of another."""
     if rating is None or other is None or rating.bound == "upper" or other.bound == "lower":
         return False

@@ -11,7 +11,13 @@ from typing import Literal, NamedTuple
 from managers.cluster.usage_records import WasteCause
 from managers.report.diagnostics.advice_records import RESUME, Advice, AdviceRow, RemedyButton
 from managers.report.diagnostics.headline import AdviceEntry, choose_headline
-from managers.report.diagnostics.problems import LEARNING, join_reasons, own_conditions
+from managers.report.diagnostics.problems import (
+    LEARNING,
+    RENTAL_ENDED,
+    find_rental_idleness,
+    join_reasons,
+    own_conditions,
+)
 from managers.report.diagnostics.slow_machines import main_slowdown_cause
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import FINDING_KINDS
@@ -65,7 +71,7 @@ STYLES = {
     ConditionType.NET_UNAVAILABLE: AdviceStyle("lost", "{game}", button=MODELS),
     ConditionType.SHARED_TRAINING_DEGRADED: AdviceStyle("helpers", "{node}"),
     ConditionType.CANDIDATES_REJECTED: AdviceStyle(
-        "stuck", level="bad", button=MODELS, plural="{count} boards are not improving."
+        "stuck", level="bad", button=MODELS, plural="{count} games are not improving."
     ),
     ConditionType.CHAMPION_REGRESSED: AdviceStyle("regression", "{game}", level="bad", button=MODELS),
     ConditionType.CHAMPION_FAILS_BASELINE: AdviceStyle("danger", "baseline {game}", button=MODELS),
@@ -156,7 +162,11 @@ def _filter_shown_conditions(conditions: Sequence[Condition]) -> Iterator[Condit
     """Yield the conditions that get a row, without those that NoCompute or NodeDown already implies."""
     down_nodes = {condition.node for condition in conditions if condition.type is ConditionType.NODE_DOWN}
     has_compute = all(condition.type is not ConditionType.NO_COMPUTE for condition in conditions)
+    idleness = find_rental_idleness(conditions)
+    has_rental_ended = idleness is not None and idleness.reason == RENTAL_ENDED
     for condition in conditions:
+        if condition is idleness or (has_rental_ended and condition.type is ConditionType.GPU_TIME_WASTED):
+            continue  # neither calls for any action
         if condition.type is ConditionType.NODE_UNSCHEDULABLE and (condition.node in down_nodes or not has_compute):
             continue
         if condition.type in STYLES or (condition.needs_attention and condition.type not in HEADLINE_TYPES):

@@ -7,7 +7,13 @@ from typing import Literal, NamedTuple
 from managers.cluster.learning_duties import DUTY_OF_JOB
 from managers.report import text_format
 from managers.report.diagnostics.advice_records import AdviceRow, Headline
-from managers.report.diagnostics.problems import RECENT_S, own_conditions, plateau_start, unpaused_games
+from managers.report.diagnostics.problems import (
+    RECENT_S,
+    find_rental_idleness,
+    own_conditions,
+    plateau_start,
+    unpaused_games,
+)
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.text_format import DAY_S, MINUTE_S, as_sentence, count_with_noun, format_duration, join_names
@@ -96,6 +102,12 @@ def _stuck_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Head
         return None
     problem = blockers[0]
     return Headline(id=f"stopped {problem.id}", level="bad", text=problem.text, second=problem.why)
+
+
+def _rental_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
+    if (idleness := find_rental_idleness(status.conditions)) is None:
+        return None
+    return Headline(id="rental", level="quiet", text=idleness.message, second=idleness.detail)
 
 
 def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> Headline | None:
@@ -193,6 +205,7 @@ RULES: Mapping[str, HeadlineRule] = MappingProxyType(
         "regression": _headline_rule_for_problem("regression"),
         "paused": _all_games_paused_headline,
         "stopped": _stuck_headline,
+        "rental": _rental_headline,
         "standstill": _plateau_headline,
         "stronger": _improved_headline,
         "training": _champion_headline,

@@ -23,7 +23,7 @@ TOPICS_MAX = 500
 # The log leaves these fields empty, because the message about a resolution does not repeat them.
 UNLOGGED = {"detail": "", "remedy": ""}
 
-NotificationKind = Literal["trouble", "champion", "experiment", "test"]
+NotificationKind = Literal["trouble", "champion", "experiment", "rental", "test"]
 # Returns how long a condition must hold before it is sent, or None to never send it.
 Delay = Callable[[Condition], float | None]
 

@@ -9,6 +9,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import lru_cache
 
+from managers.rental.ledger import Ledger
+from managers.report.diagnostics.problems import RENTAL_ENDED, RENTAL_STARTING
+from managers.report.summary.costs import END_TEXTS, find_end_cause, find_rental_stage
+from managers.report.summary.records import RentalStage
 from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
@@ -41,6 +45,7 @@ class MemberReachability:
     paused: Collection[str] = ()  # members that their owners paused, or whose machines are being reclaimed
     unschedulable: Mapping[str, str] = field(default_factory=dict)  # why each node gets no jobs
     disconnected_voters: Collection[str] = ()  # the voters that have no Raft connection to this node
+    ledger: Ledger | None = None
 
 
 class OutageDetector:
@@ -172,6 +177,23 @@ def _check_quorum(state: ClusterState, absent: Mapping[str, AbsenceReason]) -> I
     )
 
 
+def _explain_rental_idleness(ledger: Ledger | None) -> Condition | None:
+    """Return an informational NoCompute if rented machines are starting or renting has ended."""
+    if ledger is not None and (cause := find_end_cause(ledger)):
+        reason = RENTAL_ENDED
+        message = "Training is waiting for a new budget."
+        detail = END_TEXTS[cause]
+    elif find_rental_stage(ledger) is RentalStage.STARTING:
+        reason = RENTAL_STARTING
+        message = "The rented machines are starting."
+        detail = "Jobs begin as soon as the first one has joined."
+    else:
+        return None
+    return Condition(
+        type=ConditionType.NO_COMPUTE, reason=reason, severity=Severity.INFO, message=message, detail=detail
+    )
+
+
 def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReason]) -> Iterator[Condition]:
     """Yield NoCompute, with the likeliest cause, unless some member accepts jobs."""
     state = view.state
@@ -185,6 +207,11 @@ def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReaso
             return
         failure_causes[node] = "down" if node in down else view.unschedulable[node]
 
+    has_own_failures = any(not state.members[node].is_rented for node in failure_causes)
+    if not has_own_failures and (idleness := _explain_rental_idleness(view.ledger)):
+        yield idleness
+        return
+
     if failure_causes:
         reason = "WorkersFailed"
         severity = Severity.CRITICAL
@@ -197,6 +224,10 @@ def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReaso
         reason = "NoGuests"
         severity = Severity.INFO
         remedy = "No rented or invited machine is connected. Wait for one to start, or add a machine."
+    elif find_rental_stage(view.ledger) is RentalStage.WAITING:
+        reason = "NoWorkers"
+        severity = Severity.WARNING
+        remedy = "No machine has been rented. Run `ringrift rent` to see why."
     else:
         reason = "NoWorkers"
         severity = Severity.WARNING

@@ -25,7 +25,10 @@ STARTUP_GRACE_S = 90.0  # the other voters get this long to start
 REASONS_MAX = 3  # a line about several similar problems gives at most this many reasons
 SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
 SEE_JOBS = "See `ringrift-p2p jobs` for details."
-PLATEAU_REMEDY = "Add machines, or train a larger net."
+PLATEAU_REMEDY = "More machines rarely help. The summary says whether to continue."
+# With these reasons, NoCompute is a normal stage of a rental instead of an outage.
+RENTAL_STARTING = "RentalStarting"
+RENTAL_ENDED = "RentalEnded"
 
 
 def derive_conditions(status: NodeStatus, waits: Sequence[Condition] = ()) -> tuple[Condition, ...]:
@@ -64,6 +67,14 @@ def own_conditions(status: NodeStatus, condition_type: ConditionType) -> list[Co
     return [
         condition for condition in status.conditions if condition.type is condition_type and not condition.forwarded
     ]
+
+
+def find_rental_idleness(conditions: Sequence[Condition]) -> Condition | None:
+    """Return the condition that no jobs run because rented machines are starting or renting has ended."""
+    for condition in conditions:
+        if condition.type is ConditionType.NO_COMPUTE and condition.reason in {RENTAL_STARTING, RENTAL_ENDED}:
+            return condition
+    return None
 
 
 def unpaused_games(status: NodeStatus) -> tuple[GameStatus, ...]:
@@ -284,11 +295,11 @@ def _check_plateau(status: NodeStatus) -> Iterator[Condition]:
     games = unpaused_games(status)
     improved_at = max((plateau_start(game.champion) for game in games if game.champion is not None), default=status.at)
     stalled = [game for game in games if _unpaused_training_s(status, game) >= RECENT_S]
-    if status.at - improved_at >= RECENT_S and stalled:
+    if status.at - improved_at >= RECENT_S and stalled and has_schedulable_workers(status):
         when = format_since(improved_at, status.at)
         names = join_names([game.game for game in stalled])
         message = f"{names} has not improved {when}." if len(stalled) == 1 else f"No net has improved {when}: {names}."
-        remedy = "Fix any other condition first; otherwise add machines, or train a larger net."
+        remedy = f"Fix any other condition first. {PLATEAU_REMEDY}"
         yield Condition(type=ConditionType.NO_IMPROVEMENT, message=message, remedy=remedy)
 
 

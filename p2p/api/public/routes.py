@@ -7,6 +7,7 @@ from managers.report.learning.live_curves import LiveCurves
 from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import LearningCurves
 from managers.report.status_records import NodeStatus
+from managers.report.summary.records import ClusterSummary
 from p2p.api.probes import ProbeResponse
 from p2p.api.route_spec import GAME, GAME_BYTES_MAX, QueryParam, Route, deny_guests, get, post
 from p2p.api.schemas import nets, requests, responses
@@ -24,6 +25,7 @@ PROBE_ROUTES = (
 )
 LIMIT = QueryParam("limit", "maximum results, 1 to 1000 (default 100)", number=True)
 CURSOR = QueryParam("cursor", "cursor for the next page: `next` from an earlier response")
+PERIOD = (QueryParam("period", "`budget` (default): since the latest `rent --budget`; `all`; or a time such as `12h`"),)
 STATUS_PARAMS = (QueryParam("peers", "`full`: all other nodes; default: at most 50"),)
 EVENT_PARAMS = (
     QueryParam(
@@ -227,6 +229,9 @@ PUBLIC_ROUTES = (
     deny_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
+    deny_guests(
+        get("/summary", "what got stronger, what it cost, and what to do next", ClusterSummary, queries=PERIOD)
+    ),
     deny_guests(get("/costs", "rented machines, their cost, and their output per dollar", CostReport)),
     get("/games", "recorded games of the cluster, newest first", play.GamesResponse, queries=GAMES),
     get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveGamesResponse),

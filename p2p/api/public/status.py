@@ -16,6 +16,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.cluster.forwarded_conditions import OBSERVED_TYPES
+from managers.rental.ledger import Ledger
 from managers.report.cluster_status import build_node_rows
 from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
 from managers.report.diagnostics.advice_records import Advice, AdviceRow
@@ -25,6 +26,7 @@ from managers.runtime.condition import ConditionType
 from managers.serving.champion_ratings import node_strength_conditions
 from managers.state.cluster_state import ClusterState
 from managers.state.state_machine import StateMachine
+from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.api.prometheus_collector import render_metrics
 from p2p.api.query_params import parse_choice_param
@@ -102,15 +104,17 @@ def _strip_unusable_remedy(node: str, row: AdviceRow) -> AdviceRow:
     return row if route is not None and route.forwarded else row.model_copy(update={"remedy": None})
 
 
-def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
+def status_handlers(
+    source: NodeFacade, metrics: RequestMetrics, get_ledger: Callable[[], Ledger | None] = lambda: None
+) -> Handlers:
     """Build the handlers for health, status, metrics and the stored state, by route."""
 
-    def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts) -> bytes:
+    def build_metrics(status: NodeStatus, state: ClusterState, counts: RequestCounts, ledger: Ledger | None) -> bytes:
         baselines = {}
         with suppress(StorageError):  # a damaged registry is reported elsewhere
             stored_baselines = {game: source.rollback.baseline_elo(game) for game in status.champions}
             baselines = {game: elo for game, elo in stored_baselines.items() if elo is not None}
-        return render_metrics(status, state, counts, baselines)
+        return render_metrics(status, state, counts, baselines, ledger)
 
     async def health(_request: web.Request) -> web.Response:
         node_health = source.board.health()
@@ -132,11 +136,12 @@ def status_handlers(source: NodeFacade, metrics: RequestMetrics) -> Handlers:
         async with asyncio.timeout(THREAD_S):
             return raw_json_response(await asyncio.to_thread(encode_full_status, *inputs))
 
-    async def scrape(_request: web.Request) -> web.Response:
+    async def scrape(request: web.Request) -> web.Response:
         await source.board.refresh_if_stale()
         counts = metrics.snapshot(len(asyncio.all_tasks()))
+        ledger = None if SENDER in request else get_ledger()  # a node that signs its request may be a guest
         async with asyncio.timeout(THREAD_S):
-            text = await asyncio.to_thread(build_metrics, source.board.status, source.state, counts)
+            text = await asyncio.to_thread(build_metrics, source.board.status, source.state, counts, ledger)
         return web.Response(body=text, headers={"Content-Type": METRICS_TYPE})
 
     async def stored_state(_request: web.Request) -> web.Response:

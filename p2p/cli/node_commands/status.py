@@ -2,7 +2,9 @@
 
 import time
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Annotated, NoReturn
+from urllib.parse import urlencode
 
 import typer
 
@@ -16,44 +18,83 @@ from p2p.cli.target_node import (
     parse_response,
     resolve_node_target,
 )
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
 
+    from managers.report.summary.records import ClusterSummary
+
 NO_TERMINAL_WIDTH = 140  # columns
 WATCH_S = 1.0  # pause between two requests; a node updates its status once a second
 WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
 LiveOption = Annotated[bool, typer.Option("--live", help="Check only that the node responds, even without a cluster.")]
+PeriodOption = Annotated[
+    str,
+    typer.Option("--period", help="What to summarize: budget (since the last rent --budget), all, or a time like 12h."),
+]
+SummaryOption = Annotated[bool, typer.Option("--summary", help="Show only the summary, also with --json.")]
+NO_SUMMARY = "note: no summary is available from this address; it needs the main port of a node of 0.5.0 or later"
 
 
 def status(
-    url: UrlOption = None, data_dir: FolderOption = None, watch: WatchOption = False, as_json: RawJsonOption = False
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    watch: WatchOption = False,
+    as_json: RawJsonOption = False,
+    period: PeriodOption = "budget",
+    only_summary: SummaryOption = False,
 ) -> None:
-    """Show the status of a node: summary, problems, champions, forecasts, waiting and running jobs."""
+    """Show what got stronger, what it cost and what to do next, followed by problems, champions and jobs."""
     node = resolve_node_target(url, data_dir)
+    summary_path = f"/summary?{urlencode({'period': period})}"
+    path = summary_path if only_summary else "/status"
+
+    def render(content: bytes) -> "RenderableType":
+        from managers.report.summary.records import ClusterSummary
+        from p2p.cli.views.summary import render_summary
+
+        if only_summary:
+            return render_summary(parse_response(ClusterSummary, content))
+        return render_node_status(content, _fetch_summary(node, summary_path))
+
     if watch:
-        watch_status(node, render_node_status, WATCH_S, as_json=as_json)
+        watch_status(node, render, WATCH_S, as_json=as_json, path=path)
         return
     with pause_gc_for_imports():
-        content = call_node(node, "/status")
+        content = call_node(node, path)
         if as_json:
             typer.echo(content)
         else:
-            make_console().print(render_node_status(content))
+            make_console().print(render(content))
 
 
-def render_node_status(content: bytes) -> "RenderableType":
+def _fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
+    """Request the summary. Return None if the node does not offer it, like 0.4.0 or a node's metrics port."""
+    from managers.report.summary.records import ClusterSummary
+
+    try:
+        return parse_response(ClusterSummary, call_node(node, path))
+    except NodeRefusal as error:
+        if error.status == HTTPStatus.NOT_FOUND:
+            return None
+        raise
+
+
+def render_node_status(content: bytes, summary: "ClusterSummary | None" = None) -> "RenderableType":
     """Render the status of a node, what matters most first. Raises RingriftError if another version wrote it."""
     from rich.console import Group
     from rich.text import Text
 
     from managers.report.status_records import NodeStatus
     from p2p.cli.views.status import format_node_role, render_advice, render_header, render_status_body
+    from p2p.cli.views.summary import render_summary
 
     status = parse_response(NodeStatus, content)
     role = Text(format_node_role(status))
-    return Group(*render_advice(status), role, render_header(status), render_status_body(status))
+    details = Group(*render_advice(status, summary), role, render_header(status), render_status_body(status))
+    return Group(details, Text(NO_SUMMARY, "dim")) if summary is None else Group(render_summary(summary), details)
 
 
 def make_console() -> "Console":
@@ -65,7 +106,13 @@ def make_console() -> "Console":
 
 
 def watch_status(
-    node: NodeTarget, view: Callable[[bytes], "RenderableType"], pause_s: float, *, as_json: bool, plain: bool = False
+    node: NodeTarget,
+    view: Callable[[bytes], "RenderableType"],
+    pause_s: float,
+    *,
+    as_json: bool,
+    plain: bool = False,
+    path: str = "/status",
 ) -> None:
     """Show each new status until Ctrl-C, in place on a terminal. Raises NodeUnreachable when the node stops."""
     from rich.live import Live
@@ -73,7 +120,7 @@ def watch_status(
 
     def show_all(show: Callable[[bytes], None]) -> NoReturn:
         while True:
-            show(call_node(node, "/status"))
+            show(call_node(node, path))
             time.sleep(pause_s)
 
     try:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from p2p.cli.node_commands.status import PeriodOption, make_console
 from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,
@@ -25,22 +26,27 @@ def report(
     url: UrlOption = None,
     data_dir: FolderOption = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite the file even if it is not a report.")] = False,
+    period: PeriodOption = "budget",
 ) -> None:
     """Write the dashboard of a node, with some games, as one HTML page of at most 5 MB that opens offline.
 
-    If no node is running in --data-dir, the page shows what that folder contains.
+    The summary is also printed. If no node is running in --data-dir, both show what that folder contains.
     """
     from managers.report.status_records import NodeStatus
+    from managers.report.summary.records import ClusterSummary, parse_period
     from p2p.cli.report.capture import ResponseRecorder, capture_dashboard_responses
     from p2p.cli.report.packer import build_report_page
+    from p2p.cli.views.summary import render_summary
     from ringrift_core.storage import write_atomic
 
+    parse_period(period)
     validate_output_file(file, force=force)
     fetch = live_or_offline_fetcher(resolve_node_target(url, data_dir))
     status_json = fetch("/status")
     status = parse_response(NodeStatus, status_json)
     recorder = ResponseRecorder(fetch, BYTES_MAX - len(build_report_page(status.at, {})))
     recorder.store_if_fits("status", status_json)
+    summary = recorder.fetch_and_store(ClusterSummary, "summary", f"?period={period}")
     capture_dashboard_responses(recorder, status)
 
     content = build_report_page(status.at, recorder.responses)
@@ -51,6 +57,8 @@ def report(
     )
     if recorder.left_out:
         typer.echo(f"left out: {recorder.left_out} older games and logs, because of the size or time limit")
+    if summary is not None:
+        make_console().print("", render_summary(summary))
 
 
 def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:

@@ -4,10 +4,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
+import typer
 from pydantic import BaseModel
 
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.machine.node_folder import NodeFolder
+from managers.rental.cost_report import build_stored_cost_report
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_storage import read_ledger
 from managers.rental.spending_history import SpendingHistory, read_spending
 from managers.report.diagnostics.advice import build_advice
 from managers.report.job_details import JobFilter, list_job_rows
@@ -20,6 +24,8 @@ from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import build_learning_curves
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
+from managers.report.summary.builder import build_summary
+from managers.report.summary.inputs import SummaryInputs
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
@@ -35,7 +41,7 @@ from p2p.node.data_folder import (
 )
 from p2p.transport.client.unix_socket import FIRST_NODE
 from ringrift_core.config.schema import Settings
-from ringrift_core.errors import RingriftError
+from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.game_filter import GamesQuery
 from ringrift_core.registry import ModelRegistry
@@ -52,6 +58,7 @@ class StoppedNodeResponder:
     games: GameArchive
     settings: Settings
     spending: SpendingHistory = field(default_factory=SpendingHistory)
+    ledger: Ledger | None = None
 
     def handle_get(self, path: str) -> bytes:
         """Return the JSON that the node would respond with. Raises RingriftError if the folder does not hold it."""
@@ -60,12 +67,21 @@ class StoppedNodeResponder:
     def _build_response(self, path: str) -> BaseModel:
         parts = urlsplit(path)
         query = {name: values[0] for name, values in parse_qs(parts.query).items()}
-        game_by_digest = {net.sha256: net.game for net in self.models}
-        match parts.path.strip("/").split("/"):
-            case ["status"]:
+        match parts.path:
+            case "/status":
                 return self.status
-            case ["advice"]:
+            case "/advice":
                 return build_advice(self.status)
+            case "/summary":
+                inputs = SummaryInputs(self.state, self.settings, self.status, self.ledger, self.spending)
+                return build_summary(inputs, query["period"])
+            case "/costs" if self.ledger is not None:
+                return build_stored_cost_report(self.ledger)
+        return self._build_learning_response(parts.path, query)
+
+    def _build_learning_response(self, path: str, query: dict[str, str]) -> BaseModel:
+        game_by_digest = {net.sha256: net.game for net in self.models}
+        match path.strip("/").split("/"):
             case ["curves", *game_in_path]:
                 return (
                     build_learning_curves(self.state, game_in_path[0], self.spending)
@@ -111,7 +127,13 @@ def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     registry = ModelRegistry(folder.models)
     models = list_model_rows(state, registry, tuple(game.game for game in status.games))
     archive = GameArchive(folders, now_s)
-    return StoppedNodeResponder(state, status, models, registry, archive, settings, read_spending(folder))
+    settings = resolve_settings(settings, state)
+    ledger = None
+    try:
+        ledger = read_ledger(folder.rental)
+    except StorageError as error:
+        typer.echo(f"warning: the report lacks the latest costs, because {error}", err=True)
+    return StoppedNodeResponder(state, status, models, registry, archive, settings, read_spending(folder), ledger)
 
 
 async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:

@@ -15,6 +15,7 @@ from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, 
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
+from managers.report.summary.records import ClusterSummary
 from managers.report.text_format import format_short_duration
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import AblationResult, OpponentResult
@@ -119,12 +120,21 @@ def render_header(status: NodeStatus) -> Text:
     return header
 
 
-def render_advice(status: NodeStatus) -> Iterator[Text]:
-    """Render the headline, followed by the problems and their costs, as in `/advice`."""
+def render_advice(status: NodeStatus, summary: ClusterSummary | None = None) -> Iterator[Text]:
+    """Render the headline, the problems and their costs, as in `/advice`. What `summary` has said is left out."""
     advice = build_advice(restore_conditions(status))
     headline = advice.headline
-    other_rows = [row for row in advice.advice if row.id != advice.headline.id]
-    if status.running:
+    if summary is None:
+        shows_headline = status.running
+        other_rows = [row for row in advice.advice if not (shows_headline and row is advice.headline_row)]
+        # The headline of a plateau quotes the most costly problem, which follows anyway.
+        if headline.id == "standstill" and other_rows:
+            headline = headline.model_copy(update={"second": ""})
+    else:
+        shows_headline = headline.id.startswith("rollback")  # a rollback has no row
+        other_rows = [row for row in advice.advice if row.id not in summary.recommendation.covered_advice]
+
+    if shows_headline:
         yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
     for row in other_rows[:ADVICE_SHOWN_MAX]:
         cost = f" It costs {row.cost}." if row.cost else ""

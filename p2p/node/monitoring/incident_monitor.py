@@ -24,6 +24,7 @@ from managers.report.diagnostics.incident_debouncing import (
     summarize_changes,
 )
 from managers.report.diagnostics.outages import MemberReachability, OutageDetector
+from managers.report.diagnostics.problems import find_rental_idleness
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
@@ -31,6 +32,7 @@ from managers.runtime.service import Service
 from managers.runtime.unschedulable_reasons import INTENDED, infer_reason_code
 from managers.state.records.members import LEADER
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
+from p2p.node.monitoring.rental_announcer import RentalAnnouncer
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.schemas import SentNotificationLogs
@@ -63,6 +65,7 @@ class IncidentMonitor:
         self._board = board
         self._store = node.link.basics.store
         self._gossip = node.gossip
+        self._renting = node.renting
         self._is_guest = node.link.basics.is_guest
 
         self._reachability = Reachability(local.name, local.membership)
@@ -76,7 +79,10 @@ class IncidentMonitor:
         self._leader = ""
         self._save_error = ""
 
-        sender = ClusterNotificationSender(local, node.link.calls, board, self._detector, link)
+        self._rental = RentalAnnouncer(local, board, self._history, lambda: node.renting.ledger)
+        sender = ClusterNotificationSender(
+            local, node.link.calls, board, self._detector, link, lambda: self._rental.notifications
+        )
         self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
 
@@ -150,12 +156,15 @@ class IncidentMonitor:
                 self._board.log_activity_line(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
             else:
                 self._board.log_activity_line(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
+        await self._rental.update()
 
     def _collect_problems(self) -> list[Condition]:
         """Collect the conditions that can become incidents: all outages, and others that need attention."""
         conditions = (*self._local.member_conditions, *self._local.conditions.active)
         problems = (condition for condition in conditions if condition.needs_attention)
-        return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
+        idleness = find_rental_idleness(self._outages)  # a rental has events of its own
+        outages = (outage for outage in self._outages if outage is not idleness)
+        return [*outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
     def _observe_connectivity(self) -> MemberReachability:
         local = self._local
@@ -176,6 +185,7 @@ class IncidentMonitor:
             paused=self._paused,
             unschedulable=unfit,
             disconnected_voters=self._voters.unresponsive_voters,
+            ledger=self._renting.ledger,
         )
 
     def _record_leader_change(self) -> None:

@@ -51,11 +51,13 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
         board: StatusCache,
         outages: OutageDetector,
         link: Callable[[], str],
+        rental_notifications: Callable[[], Collection[Notification]] = tuple,
     ) -> None:
         super().__init__(node.name, link)
         self._node = node
         self._calls = calls
         self._board = board
+        self._rental_notifications = rental_notifications
         self._outages = outages
         self._announced_until = node.clock()
         self._verdicts: dict[str, Notification] = {}  # by topic, so that each verdict is computed once
@@ -92,6 +94,7 @@ class ClusterNotificationSender(StandaloneSenderPolicy):
             if champion.rated_at is not None and champion.rated_at > self._announced_until:
                 entries = {f"rating {game.game}": NotificationLogEntry(at=champion.rated_at)}
                 yield Notification("champion", f"{game.game}: champion {describe_strength(champion)}.", entries)
+        yield from self._rental_notifications()
 
     async def sync_sent_logs(self, notifier: Notifier, /) -> Collection[str]:
         """Exchange logs with the other senders, and return the receivers that a higher-ranked sender serves."""

@@ -197,6 +197,7 @@ def members(user):
 def rental(user):
     """Without the key of a provider."""
     user.get("/costs")
+    user.get("/summary?period=12h", values="period cost.stage", types=False)
     user.post("/admin/budget", {"budget_dollars": 40})
     user.run(f"ringrift-p2p rent {NODE}")
 

@@ -38,6 +38,7 @@ from p2p.api.public.nets import model_handlers
 from p2p.api.public.nodes import NodeRowCache, node_list_handlers
 from p2p.api.public.ratings import rating_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
+from p2p.api.public.summary import summary_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, build_node_app, openapi_handlers
@@ -174,6 +175,7 @@ def build_server_parts(
     elsewhere, machines = PeerQueryForwarder(NODE, door), NodeRowCache(door, lambda: 1000.0)
     handlers = {
         **status_handlers(door, metrics),
+        **summary_handlers(door, elsewhere, lambda: None, lambda: 1000.0),
         **config_handlers(door),
         **rating_handlers(door, lambda: 1000.0),
         **node_list_handlers(door, elsewhere, machines),

@@ -111,7 +111,7 @@ class GuardedNode:
     def app(self, gate: AuthDependencies) -> web.Application:
         app = web.Application(middlewares=[error_middleware, auth_middleware(gate)], client_max_size=BODY_BYTES_MAX)
         get_paths = ("/health", "/health/", "/status", "/jobs/{number}", "/admin/promote", "/secrets")
-        get_paths += ("/costs", "/config", "/cluster/rental")
+        get_paths += ("/costs", "/summary", "/config", "/cluster/rental")
         app.add_routes([web.get(path, self.handle) for path in get_paths])
         post_paths = ("/admin/halt", "/admin/promote", "/admin/{anything}", "/secrets")
         app.add_routes([web.post(path, self.handle) for path in post_paths])

@@ -173,7 +173,8 @@ def test_options_of_the_list_of_voters_stand_behind_what_they_are_for():
 def test_a_question_is_one_request_and_a_picture(command: list[str], path: str, answer: object, words: list[str]):
     with RecordedNode({f"GET {path}": answer}) as node:
         shown = run(node, *command)
-        assert {f"{asked.method} {asked.path}" for asked in node.requests} - {"GET /usage"} == {f"GET {path}"}
+        expected = {"GET /status", "GET /summary"} if command == ["status"] else {f"GET {path}"}
+        assert {f"{asked.method} {asked.path}" for asked in node.requests} - {"GET /usage"} == expected
         assert [word for word in words if word not in shown] == [], shown
         if command not in (["events"], ["config", "training"]):
             given = answer if isinstance(answer, bytes) else json.dumps(answer).encode()

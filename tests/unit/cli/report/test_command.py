@@ -8,6 +8,9 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
+from managers.rental.ledger import Ledger
+from managers.rental.ledger_storage import write_ledger
 from p2p.cli.report import command
 from p2p.cli.report.capture import ResponseRecorder, capture_dashboard_responses
 from p2p.cli.report.command import report, validate_output_file
@@ -107,6 +110,7 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
             pass
 
     asyncio.run(begin())
+    write_ledger(NodeFolder(data).rental, Ledger(cluster="0123abcd", node="a", past_dollars=12.5))
     file = tmp_path / "run.html"
     report(file, data_dir=data)
     assert "has no machines, events or logs" in capsys.readouterr().err
@@ -114,3 +118,4 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
     assert record["answers"]["status"]["running"] is False
     assert record["answers"].keys() >= {"advice", "models", "jobs"}
     assert "error" in record["answers"]["nodes"]
+    assert record["answers"]["summary"]["cost"]["dollars"] == record["answers"]["costs"]["dollars"] == 12.5

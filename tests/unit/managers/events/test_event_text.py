@@ -16,7 +16,7 @@ from tests.support.builders.cluster_state import GAME, digest
 
 VALUES: dict[str, object] = {
     "config_key": GAME, "severity": "minor", "trigger": "manual", "passed": True, "weights": {GAME: 1.0},
-    "elo_drop": 40.0, "summary": "a is down.", "win_rate": 0.38,
+    "elo_drop": 40.0, "summary": "a is down.", "win_rate": 0.38, "share": 0.5,
 }  # fmt: skip
 
 

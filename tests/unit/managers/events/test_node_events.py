@@ -266,7 +266,9 @@ def test_every_event_has_one_emitter():
     sources: list[Callable[[], set[DataEventType]]] = [of_transitions, of_a_node, of_services]
     found = [name for source in sources for name in source()]
     # Incidents need a whole node: tests/virtual/test_incidents.py checks that each type is emitted
-    assert sorted([*found, *INCIDENT_TYPES]) == sorted(DataEventType)
+    # tests/virtual/test_foreground_rental.py does the same for the events of a rental.
+    rental_types = (DataEventType.RENTAL_STARTED, DataEventType.BUDGET_THRESHOLD_REACHED, DataEventType.RENTAL_ENDED)
+    assert sorted([*found, *INCIDENT_TYPES, *rental_types]) == sorted(DataEventType)
 
 
 def test_the_events_of_every_transition_are_published():

@@ -39,6 +39,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, rollback, single_node
+from tests.support.builders.statuses import PLAIN
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
@@ -256,6 +257,12 @@ def test_it_never_is_larger_than_it_may_be():
     content = encode_status(status)
     assert len(content) <= STATUS_BYTES_MAX
     assert NodeStatus.model_validate_json(content).games == status.games
+
+
+def test_an_oversized_status_keeps_its_latest_events():
+    lines = tuple(ActivityLine(at=at, event="trouble", weight="trouble", text="") for at in range(4))
+    status = PLAIN.model_copy(update={"recent": lines, "notes": ("", "x" * STATUS_BYTES_MAX)})
+    assert NodeStatus.model_validate_json(encode_status(status)).recent == lines[2:]
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,8 @@ from tests.support.nodes.guarded_node import GUEST, WORKER, guarded_node
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 @pytest.mark.parametrize(
-    ("path", "status"), [("/costs", 403), ("/config", 403), ("/cluster/rental", 403), ("/status", 200)]
+    ("path", "status"),
+    [("/costs", 403), ("/summary", 403), ("/config", 403), ("/cluster/rental", 403), ("/status", 200)],
 )
 def test_only_own_nodes_read_the_budget(method, path, status):
     async def run():

@@ -15,6 +15,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, digest, rollback, single_node
+from tests.support.builders.nights import good_night
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.support.builders.statuses import game_status, node_row, status
 from tests.unit.managers.report.diagnostics.test_advice import daemon, everything
@@ -55,6 +56,11 @@ DOCUMENTED = {
     "ringrift_majority": ("gauge", set()),
     "ringrift_schema_version": ("gauge", set()),
     "ringrift_gpu_efficiency_ratio": ("gauge", set()),
+    "ringrift_rental_spent_dollars": ("gauge", set()),
+    "ringrift_rental_budget_dollars": ("gauge", set()),
+    "ringrift_rental_dollars_per_hour": ("gauge", set()),
+    "ringrift_rental_machines": ("gauge", {"phase"}),
+    "ringrift_rental_game_dollars": ("gauge", {"config"}),
     "ringrift_gpu_waste_ratio": ("gauge", {"cause"}),
     "ringrift_node_info": ("gauge", {"host", "version"}),
     "ringrift_service_up": ("gauge", {"host", "service"}),
@@ -99,7 +105,9 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
     families = list(
-        text_string_to_metric_families(render_metrics(build_node_status(sight), loop.state, COUNTS).decode())
+        text_string_to_metric_families(
+            render_metrics(build_node_status(sight), loop.state, COUNTS, ledger=good_night().ledger).decode()
+        )
     )
     assert {it.name: (it.type, set(it.samples[0].labels)) for it in families} == DOCUMENTED
     assert all(family.documentation for family in families)

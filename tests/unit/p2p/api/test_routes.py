@@ -32,7 +32,7 @@ VIEWERS = (
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/curves/hex8_2p", "/curves/hex8_2p/csv", "/curves/hex8_2p/tensorboard",
     "/usage", "/nodes/n/usage", "/jobs/17/log-tails",
-    "/games/1", "/costs", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
+    "/games/1", "/costs", "/summary", f"/models/{'a' * 64}/gate", f"/models/{'a' * 64}/lineage",
     f"/models/{'a' * 64}/against/{'b' * 64}", "/curves", "/lessons", "/upgrade",
 )  # fmt: skip
 READERS = ("/config", "/nodes/n/log", "/play/players", "/play/1", "/players", f"/champions/{'a' * 64}")

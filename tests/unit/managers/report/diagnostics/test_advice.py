@@ -163,7 +163,7 @@ def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
     assert (line.cost, line.game, line.level) == ("31 % of selfplay", GAME, "bad")
     assert build_advice_rows(status(game_status(hours=1, stuck=4))) == (), "that is chance"
     both = only(status(game_status(hours=1, stuck=5), game_status("hex8_3p", 1, stuck=12)))
-    assert both.text == "Two boards are not improving."
+    assert both.text == "Two games are not improving."
     assert (
         both.why == "hex8_2p: five candidates in a row did not pass; "
         f"hex8_3p: twelve candidates in a row did not pass. {PLATEAU_REMEDY}"

@@ -5,7 +5,7 @@ import pytest
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Headline
 from managers.report.diagnostics.headline import RULES
-from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
+from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, SEE_JOBS, SEE_MACHINES
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import (
@@ -15,6 +15,7 @@ from managers.report.status_records import (
     NodeStatus,
     PredictedMilestone,
 )
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from tests.support.builders.cluster_state import GAME, digest
@@ -186,16 +187,17 @@ def test_of_several_sentences_the_first_of_the_list_wins():
         BACK, game_status("hex8_3p", 9, regression=True), voters=("a", "b"), missing_voters=("b",), health=FAILING,
         halt=HALT, self=OWN.model_copy(update={"unfit": FULL}),
     )  # fmt: skip
+    idle = Condition(type=ConditionType.NO_COMPUTE, reason=RENTAL_ENDED, message="Renting has ended.")
     without: list[dict[str, object]] = [
         {"missing_voters": ()}, {"health": Health(status="ok")}, {"halt": None},
         {"games": (game_status(hours=9), found.games[1])}, {"games": (game_status(hours=9, paused=True),)},
-        {"games": (game_status(hours=9), game_status("hex8_3p", 9))}, {"self": OWN},
+        {"games": (game_status(hours=9), game_status("hex8_3p", 9))}, {"self": OWN, "conditions": (idle,)}, {},
         {"games": (game_status(hours=1), game_status("hex8_3p", 9))}, {"games": (game_status(hours=1),)},
         {"games": (game_status(),)},
     ]  # fmt: skip
     shown = [headline(found)]
     for change in without:
-        found = restore_conditions(found.model_copy(update={**change, "conditions": ()}))
+        found = restore_conditions(found.model_copy(update={"conditions": (), **change}))
         shown.append(headline(found))
     assert [headline.id.partition(" ")[0] for headline in shown] == list(RULES)
 

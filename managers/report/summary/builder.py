@@ -1,0 +1,129 @@
+"""Builds the ClusterSummary of a period. Trends come from the same measurements that size and end a rental."""
+
+from managers.cluster.learning_duties import DUTY_OF_JOB
+from managers.deciders.learning.limits import CANDIDATES_STUCK
+from managers.deciders.learning.measured_gains import has_levelled_off
+from managers.rental.cluster_view import GameProgress
+from managers.rental.ledger import RentalEndCause
+from managers.rental.view_builder import measure_progress
+from managers.report.diagnostics.problems import own_conditions
+from managers.report.status_records import GameStatus, NodeStatus
+from managers.report.summary.costs import split_cost, summarize_cost
+from managers.report.summary.inputs import SummaryInputs
+from managers.report.summary.recommendation import recommend
+from managers.report.summary.records import (
+    DEFAULT_PERIOD,
+    ClusterSummary,
+    GameSummary,
+    LearningTrend,
+    StrengthChange,
+    parse_period,
+)
+from managers.report.summary.strength import compare_strength, describe_strength_changes
+from managers.report.text_format import count_with_noun, format_ago
+from managers.runtime.condition import ConditionType
+
+STALL_TYPES = frozenset({ConditionType.PROMOTION_STALLED, *(duty.condition_type for duty in DUTY_OF_JOB.values())})
+UNIT_NAMES = {"m": "minute", "h": "hour", "d": "day"}
+CHANGE_TEXTS = {
+    StrengthChange.STRONGER: "stronger",
+    StrengthChange.WEAKER: "weaker",
+    StrengthChange.BEHIND: "below the bundled net",
+    StrengthChange.NO_MEASURED_GAIN: "no measured gain",
+    StrengthChange.UNRATED: "not measured yet",
+    StrengthChange.NO_CHAMPION: "no champion yet",
+}
+TREND_TEXTS = {
+    LearningTrend.GAINING: "still gaining",
+    LearningTrend.UNCLEAR: "no clear trend",
+    LearningTrend.LEVELLED_OFF: "levelled off",
+    LearningTrend.BLOCKED: "blocked",
+    LearningTrend.PAUSED: "paused",
+}
+
+
+def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> ClusterSummary:
+    """Build the summary; call it in a thread. Raises InvalidArgumentError for an unknown period."""
+    state = inputs.state
+    status = inputs.status
+    if period == DEFAULT_PERIOD and not inputs.budget_set_at:
+        period = "all"
+    since, period_text = _resolve_period(inputs, period)
+    cost = summarize_cost(state, inputs.ledger, inputs.spending, since, status.at)
+    dollars_by_game = split_cost(inputs.ledger, cost.dollars, since)
+
+    games = []
+    blockers = {}
+    for game in status.games:
+        progress = measure_progress(state, inputs.settings, game.game)
+        trend = _find_trend(inputs, game, progress)
+        if trend is LearningTrend.BLOCKED:
+            blockers[game.game] = _explain_blocker(status, game, progress)
+        comparison = compare_strength(state.learner(game.game), since)
+        games.append(
+            GameSummary(
+                **dict(comparison),
+                game=game.game,
+                change_text=CHANGE_TEXTS[comparison.change],
+                trend=trend,
+                trend_text=TREND_TEXTS[trend],
+                dollars=dollars_by_game.get(game.game, 0.0) if dollars_by_game else None,
+            )
+        )
+
+    return ClusterSummary(
+        at=status.at,
+        period=period,
+        period_text=period_text,
+        since=since,
+        strength=describe_strength_changes(games),
+        cost=cost,
+        recommendation=recommend(inputs, games, blockers),
+        games=tuple(games),
+    )
+
+
+def _resolve_period(inputs: SummaryInputs, period: str) -> tuple[float, str]:
+    """Return the start of a period, and its name for people."""
+    now = inputs.status.at
+    if (duration_s := parse_period(period)) is not None:
+        return max(0.0, now - duration_s), f"Last {count_with_noun(int(period[:-1]), UNIT_NAMES[period[-1]])}"
+    if period == "all":
+        return 0.0, "All time"
+    return inputs.budget_set_at, f"Since the budget was set {format_ago(inputs.budget_set_at, now)}"
+
+
+def _find_trend(inputs: SummaryInputs, game: GameStatus, progress: GameProgress) -> LearningTrend:
+    if game.game not in inputs.settings.active_games:
+        return LearningTrend.PAUSED
+    if _explain_blocker(inputs.status, game, progress):
+        return LearningTrend.BLOCKED
+    if progress.stalled_since:
+        return LearningTrend.LEVELLED_OFF
+
+    # An earlier gain is no longer a trend once any part of the cluster has found signs of a plateau.
+    learner = inputs.state.learner(game.game)
+    has_plateau_signs = (
+        game.stuck >= CANDIDATES_STUCK
+        or own_conditions(inputs.status, ConditionType.NO_IMPROVEMENT)
+        or _has_renter_given_up(inputs, progress)
+        or has_levelled_off(learner)
+    )
+    if has_plateau_signs or progress.gained_at <= inputs.budget_set_at:
+        return LearningTrend.UNCLEAR
+    has_gained = compare_strength(learner, inputs.budget_set_at).change is StrengthChange.STRONGER
+    return LearningTrend.GAINING if has_gained else LearningTrend.UNCLEAR
+
+
+def _has_renter_given_up(inputs: SummaryInputs, progress: GameProgress) -> bool:
+    """Whether renting has ended for lack of gains, and this game has had none since."""
+    end = None if inputs.ledger is None else inputs.ledger.end
+    return end is not None and end.cause is RentalEndCause.NO_GAINS and progress.gained_at <= end.at
+
+
+def _explain_blocker(status: NodeStatus, game: GameStatus, progress: GameProgress) -> str:
+    """Return what keeps a game from learning, or "" if nothing does."""
+    for condition in status.conditions:
+        if condition.type in STALL_TYPES and condition.game == game.game and not condition.forwarded:
+            return condition.summary
+    return progress.failure

@@ -1,0 +1,134 @@
+"""The records of `/summary`. Clients import them too."""
+
+import re
+from enum import StrEnum
+from typing import Literal
+
+from managers.report.diagnostics.advice_records import RemedyButton
+from managers.report.text_format import DAY_S, HOUR_S, MINUTE_S
+from managers.state.printable_line import Line, LongLine
+from managers.state.records.base import StateRecord
+from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+
+DEFAULT_PERIOD = "budget"
+PERIOD_UNITS_S = {"m": MINUTE_S, "h": HOUR_S, "d": DAY_S}
+
+
+class StrengthChange(StrEnum):
+    """How a game's champion compares with the one at the start of the period."""
+
+    STRONGER = "stronger"
+    WEAKER = "weaker"
+    BEHIND = "behind"  # the game began without a champion, and its champion is weaker than the bundled net
+    NO_MEASURED_GAIN = "no_measured_gain"
+    UNRATED = "unrated"
+    NO_CHAMPION = "no_champion"
+
+
+class LearningTrend(StrEnum):
+    """Whether more training is likely to help a game. It does not depend on the chosen period."""
+
+    GAINING = "gaining"
+    UNCLEAR = "unclear"
+    LEVELLED_OFF = "levelled_off"
+    BLOCKED = "blocked"
+    PAUSED = "paused"
+
+
+class RentalStage(StrEnum):
+    """How far the cluster's rental has come."""
+
+    NONE = "none"
+    WAITING = "waiting"  # there is a budget, but no machine is starting or working
+    STARTING = "starting"  # machines are ordered, and none has joined yet
+    RUNNING = "running"
+    ENDING = "ending"  # the last machines are being released
+    ENDED = "ended"
+
+    @property
+    def is_over(self) -> bool:
+        """Whether no machine will be rented until a person acts."""
+        return self in {RentalStage.ENDING, RentalStage.ENDED}
+
+
+class WinRatePoint(StateRecord):
+    """A champion's win rate against the bundled net, with its 95 % interval."""
+
+    at: float  # when it became champion
+    share: float
+    low: float
+    high: float
+
+
+class StrengthComparison(StateRecord):
+    """A game's results against the bundled net at the start of a period and now."""
+
+    change: StrengthChange
+    then: BundledNetResult | None = None
+    now: BundledNetResult | None = None
+    elo_change: float | None = None  # null unless the change is measured and neither rating is only a bound
+    has_unrated_champion: bool = False  # if so, `now` belongs to the latest champion that has a rating
+    new_champions: int = 0  # without the bundled net, and without champions that were rolled back
+    curve: tuple[WinRatePoint, ...] = ()
+
+
+class GameSummary(StrengthComparison):
+    """What a period has done for one game."""
+
+    game: str
+    change_text: Line
+    trend: LearningTrend
+    trend_text: Line
+    dollars: float | None  # its estimated share of the period's cost; null if that was not recorded
+
+
+class SummaryStatement(StateRecord):
+    """A short sentence, and the details behind it."""
+
+    text: Line
+    detail: LongLine = ""
+
+
+class CostSummary(SummaryStatement):
+    """What rented machines cost in a period."""
+
+    stage: RentalStage
+    dollars: float | None  # null if this node has no record of it
+
+
+class Recommendation(SummaryStatement):
+    """The one thing to do next."""
+
+    action: Literal["fix", "resume", "wait", "continue", "add_budget", "stop"]
+    command: Line = ""  # a command that carries it out
+    button: RemedyButton | None = None
+    covered_advice: tuple[Line, ...] = ()  # the ids of the rows of `/advice` that would only repeat it
+
+
+class ClusterSummary(StateRecord):
+    """What got stronger in a period, what that cost, and what to do next."""
+
+    at: float
+    period: Line  # `budget`, `all` or a duration; `budget` becomes `all` if `rent --budget` was never used
+    period_text: Line
+    since: float  # the start of the period, or 0 for `all`
+    strength: SummaryStatement
+    cost: CostSummary
+    recommendation: Recommendation
+    games: tuple[GameSummary, ...]
+
+
+def parse_period(period: str) -> float | None:
+    """Return the seconds of a period such as `12h`, or None for `budget` and `all`.
+
+    Raises InvalidArgumentError for any other text.
+    """
+    if period in {DEFAULT_PERIOD, "all"}:
+        return None
+    match = re.fullmatch(r"([1-9][0-9]{0,3})([mhd])", period)
+    if match is None:
+        raise InvalidArgumentError(
+            f"unknown period {period[:40]!r}; use budget, all, or a duration like 90m, 12h or 7d"
+        )
+    return int(match[1]) * PERIOD_UNITS_S[match[2]]

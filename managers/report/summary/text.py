@@ -1,0 +1,31 @@
+"""Lays out a summary as plain text, for terminals and notifications."""
+
+from managers.report.summary.records import ClusterSummary, SummaryStatement
+from ringrift_core.evaluation.ratings.estimates import BundledNetResult
+
+
+def list_statements(summary: ClusterSummary) -> dict[str, SummaryStatement]:
+    """Return the three answers by their titles. The recommendation's command is added to its details."""
+    recommendation = summary.recommendation
+    command = f" Run: {recommendation.command}" if recommendation.command else ""
+    next_step = SummaryStatement(text=recommendation.text, detail=recommendation.detail + command)
+    return {"Strength": summary.strength, "Cost": summary.cost, "Next step": next_step}
+
+
+def format_win_rate(result: BundledNetResult) -> str:
+    """Format a win rate with its 95 % interval. That of the bundled net itself is exact."""
+    interval = "" if result.is_bundled_net else f" ({100 * result.low:.0f}-{100 * result.high:.0f})"
+    return f"{100 * result.share:.0f} %{interval}"
+
+
+def format_summary(summary: ClusterSummary) -> str:
+    """Format the three answers, followed by a line for each game that has a result."""
+    statements = list_statements(summary).items()
+    lines = [f"{title}: {statement.text} {statement.detail}".rstrip() for title, statement in statements]
+    if any(game.now is not None for game in summary.games):
+        lines.append("Wins against the bundled net, with 95 % intervals:")
+    for game in summary.games:
+        if game.now is not None:
+            start = "" if game.then is None else f"{100 * game.then.share:.0f} % to "
+            lines.append(f"{game.game}: {start}{format_win_rate(game.now)}, {game.change_text}, {game.trend_text}")
+    return "\n".join(lines)

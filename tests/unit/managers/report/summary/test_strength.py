@@ -1,0 +1,92 @@
+"""The summary claims only the gains that the intervals support."""
+
+from math import comb
+
+import pytest
+
+from managers.report.summary.strength import CURVE_POINTS_MAX, compare_strength
+from tests.support.builders.nights import HOUR_S, RATING_GAMES, Night, rating_for_wins
+
+GAME = "hex8_2p"
+
+
+def night_with(*wins: int | None, game: str = GAME, kind: str = "gate", is_adopted: bool = True) -> Night:
+    """A night with one new champion per hour."""
+    night = Night()
+    if is_adopted:
+        night.adopt(game)
+    for hour, count in enumerate(wins, 1):
+        night.promote(game, hour, count, kind)
+    return night
+
+
+def compare(night: Night, hour: float = 0.0):
+    (learner,) = night.learners.values()
+    return compare_strength(learner, night.start + hour * HOUR_S)
+
+
+@pytest.mark.parametrize(
+    ("game", "change"), [("hex8_2p", "weaker"), ("hex8_3p", "no_measured_gain"), ("hex8_4p", "stronger")]
+)
+def test_36_percent_is_judged_against_the_fair_share(game, change):
+    assert compare(night_with(72, game=game)).change == change
+
+
+@pytest.mark.parametrize(("kind", "rate_max"), [("gate", 0.025), ("manual", 0.002)])
+def test_null_control_a_champion_without_a_real_gain_is_rarely_called_stronger(kind, rate_max):
+    fewest_wins = next(wins for wins in range(110, 130) if compare(night_with(wins, kind=kind)).change == "stronger")
+    lucky_outcomes = sum(comb(RATING_GAMES, wins) for wins in range(fewest_wins, RATING_GAMES + 1))
+    assert lucky_outcomes / 2**RATING_GAMES < rate_max
+
+
+def test_many_champions_and_a_lucky_one_among_them_are_not_a_gain():
+    result = compare(night_with(104, 120, 96, 108))
+    assert (result.change, result.new_champions, result.elo_change) == ("no_measured_gain", 4, None)
+
+
+def test_a_period_starts_with_the_champion_of_that_time():
+    result = compare(night_with(130, 140), hour=1.5)
+    assert (result.then.wins, result.now.wins, result.new_champions) == (130, 140, 1)
+    assert result.change == "no_measured_gain"
+
+
+def test_adopting_the_bundled_net_is_not_a_gain():
+    night = night_with(20, is_adopted=False)
+    night.adopt(GAME, hour=2)
+    result = compare(night, hour=1.5)
+    assert (result.change, result.new_champions) == ("no_measured_gain", 0)
+
+
+@pytest.mark.parametrize(("wins", "change"), [((20,), "behind"), ((20, 24), "behind"), ((20, 70), "stronger")])
+def test_a_game_from_scratch_is_compared_with_its_first_champion(wins, change):
+    assert compare(night_with(*wins, is_adopted=False)).change == change
+
+
+@pytest.mark.parametrize(
+    ("wins", "kind", "change"),
+    [((None,), "gate", "unrated"), ((150, None), "gate", "stronger"), ((150, None), "manual", "unrated")],
+)
+def test_an_unrated_champion_keeps_an_earlier_gain_only_if_it_passed_the_gate(wins, kind, change):
+    result = compare(night_with(*wins, kind=kind))
+    assert (result.change, result.has_unrated_champion) == (change, True)
+
+
+def test_an_unrated_start_supports_no_claim():
+    assert compare(night_with(None, 150), hour=1.5).change == "unrated"
+
+
+def test_a_rollback_takes_the_gain_back():
+    night = night_with(150)
+    night.crown(GAME, night.learners[GAME].reigns[0].sha256, 2, "rollback")
+    assert (compare(night).change, compare(night).new_champions) == ("no_measured_gain", 0)
+    assert compare(night, hour=1.5).change == "weaker"
+
+
+def test_elo_decides_where_win_rates_are_saturated():
+    assert rating_for_wins(GAME, 198).vs_bundled.low < rating_for_wins(GAME, 194).vs_bundled.high
+    assert compare(night_with(194, 198), hour=1.5).change == "stronger"
+
+
+def test_a_long_curve_keeps_both_ends():
+    curve = compare(night_with(*[120] * 40, 150)).curve
+    assert (len(curve), curve[0].share, curve[-1].share) == (CURVE_POINTS_MAX, 0.5, 0.75)
