@@ -5,7 +5,7 @@ from aiohttp import web
 from managers.deciders.audit.schedule import AuditRequest
 from managers.files.file_ref import FileRef
 from p2p.api.auth_middleware import SENDER
-from p2p.exchange.audits.shard_source import LISTED_MAX, ShardListing
+from p2p.exchange.audits.shard_source import ARCHIVE_FULL_DETAIL, LISTED_MAX, ShardListing
 from p2p.exchange.replication.shard_replicator import ShardReplicator
 from p2p.exchange.transfer.blob_server import parse_path_digest
 from p2p.exchange.transfer.chain_planner import ChainParentRequest, RelayChainPlanner
@@ -52,7 +52,8 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
     async def copy(request: web.Request) -> web.Response:
         ref = await parse_request_body(request, FileRef)
         if ref.kind != "shard" or not await shards.accept_shard_offer(ref, request[SENDER]):
-            raise RequestError("this node cannot copy the shard", 409, code="not_copied")
+            details = {ARCHIVE_FULL_DETAIL: True} if shards.is_archive_full else ()
+            raise RequestError("this node cannot copy the shard", 409, details, code="not_copied")
         return web.Response(status=204)
 
     return {"POST /cluster/shards": copy}

@@ -1,7 +1,7 @@
 """GUEST_REPLICATION: on an audited guest, has its shards copied to the next such guest, and a sample to the leader.
 
 Only shards in the replay window are copied. A shard is offered again when the guest that has its copy drains or is
-gone. The last guests to leave offer their newest shards to the leader, until its archive refuses them.
+gone. The last guests to leave offer their newest shards to the leader, until its archive is full.
 """
 
 import asyncio
@@ -16,13 +16,14 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duties import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.records.learners import SelfplayCount
-from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S
-from p2p.exchange.context import FileExchangeContext, current_leader
+from p2p.exchange.audits.shard_source import ARCHIVE_BYTES_S, ARCHIVE_FULL_DETAIL
+from p2p.exchange.context import RESPONSE_BYTES_MAX, FileExchangeContext, current_leader
 from p2p.exchange.replication.placement import LiveNodes
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 OFFER_S = 60.0
 OFFERS_MAX = 16  # most offers in one pass; the next pass starts with the newest shards again
-ATTEMPTS_MAX = 3  # how often one shard is offered to one guest
+ATTEMPTS_MAX = 3  # how often one shard is offered to one node
 RETRY_S = 10.0
 ARCHIVE_S = 10.0  # shortest interval between shards sent to the archive, over all guests together
 ARCHIVE_LOAD = 0.8  # share of the archive's rate that is used, so that its burst is left for the final handover
@@ -45,10 +46,10 @@ class GuestReplicator:
         self._files = files
         self._node = files.node
         self._copied_to: dict[str, str] = {}  # the guest that has the copy, by the shard's digest
-        self._failures: dict[tuple[str, str], int] = {}  # by digest and guest
+        self._failures: dict[tuple[str, str], int] = {}  # by digest and receiving node
         self._archived: set[str] = set()
         self._archive_at = -inf
-        self._retry_at = -inf
+        self._retry_at: dict[str, float] = {}  # the nodes that get no offers after a failure, and until when
         self._is_handing_over = False  # set by `flush_before_leaving`, and cleared by the next pass
         self._is_archive_full = False
         self.wake = asyncio.Event()
@@ -73,7 +74,7 @@ class GuestReplicator:
         if (peer := _find_replica_peer(alive)) is not None:
             waiting = self._find_uncopied(refs, peer, alive)
         else:
-            waiting = [] if self._is_archive_full else [ref for ref in refs if ref.sha256 not in self._archived]
+            waiting = [] if self._is_archive_full else self._find_unarchived(refs)
 
         # Once all are copied, wait for those that the state has not counted yet.
         learner = self._node.state.learner
@@ -93,10 +94,11 @@ class GuestReplicator:
         self._archived &= digests
         self._copied_to = {sha256: node for sha256, node in self._copied_to.items() if sha256 in digests}
         self._failures = {key: count for key, count in self._failures.items() if key[0] in digests}
+        self._retry_at = {node: at for node, at in self._retry_at.items() if at > self._node.clock()}
 
         peer = _find_replica_peer(alive)
-        unarchived = [ref for ref in refs if ref.sha256 not in self._archived]
-        if peer is not None and self._node.clock() >= self._retry_at:
+        unarchived = self._find_unarchived(refs)
+        if peer is not None and peer not in self._retry_at:
             await self._copy_to_peer(self._find_uncopied(refs, peer, alive)[:OFFERS_MAX], peer)
         if peer is None or not refs or refs[0].sha256 in self._copied_to:
             self._duty.record_success()
@@ -119,33 +121,58 @@ class GuestReplicator:
     def _find_uncopied(self, refs: Sequence[FileRef], peer: str, alive: LiveNodes) -> list[FileRef]:
         staying = alive.audited - alive.draining
         uncopied = (ref for ref in refs if self._copied_to.get(ref.sha256) not in staying)
-        return [ref for ref in uncopied if self._failures.get((ref.sha256, peer), 0) < ATTEMPTS_MAX]
+        return [ref for ref in uncopied if self._has_attempts_left(ref, peer)]
+
+    def _find_unarchived(self, refs: Sequence[FileRef]) -> list[FileRef]:
+        leader = current_leader(self._node.state)
+        unarchived = (ref for ref in refs if ref.sha256 not in self._archived)
+        return [ref for ref in unarchived if leader is None or self._has_attempts_left(ref, leader)]
+
+    def _has_attempts_left(self, ref: FileRef, node: str) -> bool:
+        return self._failures.get((ref.sha256, node), 0) < ATTEMPTS_MAX
 
     async def _copy_to_peer(self, refs: Sequence[FileRef], peer: str) -> None:
         for ref in refs:
-            if not await self._offer_shard(ref, peer):
-                failures = self._failures.get((ref.sha256, peer), 0) + 1
-                self._failures[ref.sha256, peer] = failures
-                if failures == ATTEMPTS_MAX:
-                    logger.warning("shard %s has no second copy: %s has not copied it", ref.stem, peer)
-                self._retry_at = self._node.clock() + RETRY_S
+            try:
+                await self._offer_shard(ref, peer)
+            except CallError as error:
+                self._record_failure(ref, peer, error)
                 return
             self._copied_to[ref.sha256] = peer
 
     async def _archive_on_leader(self, refs: Sequence[FileRef], guests: int) -> None:
         """Offer shards to the leader, and schedule the next offer so that all `guests` share its archive rate."""
         leader = current_leader(self._node.state)
+        if leader is None or leader in self._retry_at:
+            return
         for ref in refs:
-            self._is_archive_full = leader is None or not await self._offer_shard(ref, leader)
-            pause_s = max(ARCHIVE_S, ref.size_bytes / (ARCHIVE_LOAD * ARCHIVE_BYTES_S))
-            self._archive_at = self._node.clock() + guests * pause_s
-            if self._is_archive_full:
+            try:
+                await self._offer_shard(ref, leader)
+            except CallError as error:
+                self._is_archive_full = isinstance(error, CallRefusedError) and ARCHIVE_FULL_DETAIL in error.details
+                if not self._is_archive_full:
+                    self._record_failure(ref, leader, error)
                 return
+            finally:
+                pause_s = max(ARCHIVE_S, ref.size_bytes / (ARCHIVE_LOAD * ARCHIVE_BYTES_S))
+                self._archive_at = self._node.clock() + guests * pause_s
+            self._is_archive_full = False
             self._archived.add(ref.sha256)
 
-    async def _offer_shard(self, ref: FileRef, node: str) -> bool:
+    async def _offer_shard(self, ref: FileRef, node: str) -> None:
+        """Have a node copy a shard. Raises CallError if it does not."""
         body = ref.model_dump_json().encode()
-        return await self._files.offer_file(f"shard {ref.stem}", [node], "/cluster/shards", body, OFFER_S)
+        await self._files.calls.request(
+            node, "POST", "/cluster/shards", body, timeout_s=OFFER_S, bytes_max=RESPONSE_BYTES_MAX
+        )
+
+    def _record_failure(self, ref: FileRef, node: str, error: CallError) -> None:
+        self._failures[ref.sha256, node] = self._failures.get((ref.sha256, node), 0) + 1
+        self._retry_at[node] = self._node.clock() + RETRY_S
+        if self._has_attempts_left(ref, node):
+            logger.info("shard %s was not copied: %s", ref.stem, error)
+        else:
+            logger.warning("shard %s was not copied in %d attempts: %s", ref.stem, ATTEMPTS_MAX, error)
 
 
 def _find_replica_peer(alive: LiveNodes) -> str | None:

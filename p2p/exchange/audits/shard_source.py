@@ -31,6 +31,7 @@ ALL_LISTS_S = 60.0
 ARCHIVE_BYTES_S = 125_000
 ARCHIVE_BURST_BYTES = 64_000_000  # about two million samples, which the last machines hand over
 ARCHIVE_FILE_BYTES = 250_000  # each shard is charged at least this much, which limits the number of files
+ARCHIVE_FULL_DETAIL = "archive_full"  # the refusal of an offer has this detail if the archive is at its rate limit
 
 logger = logging.getLogger(__name__)
 
@@ -48,6 +49,11 @@ class GuestShardSource:
         self._files = files
         self._node = files.node
         self._archive = TokenBucket(ARCHIVE_BYTES_S, ARCHIVE_BURST_BYTES)
+
+    @property
+    def is_archive_full(self) -> bool:
+        """Whether this node has archived as many shards as its rate limit allows for now."""
+        return not self._archive.fill_fraction(self._node.clock())
 
     async def list_local(self, game: str | None, after: int) -> list[FileRef]:
         """Return this node's shards made at or after a time: its own, and its copies from guests that are gone."""
@@ -117,7 +123,7 @@ class GuestShardSource:
             return False
         # This node is the archive, whose intake is rate-limited.
         if not self._files.policy.is_audited_guest(self._node.name):
-            if not self._archive.fill_fraction(now):
+            if self.is_archive_full:
                 return False
             self._archive.spend(max(ARCHIVE_FILE_BYTES, ref.size_bytes), now)
         try:

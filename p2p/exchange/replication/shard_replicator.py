@@ -164,6 +164,11 @@ class ShardReplicator:
         }
         self._table.missing = await asyncio.to_thread(find_unavailable_shards, silent_files, available, self._replaced)
 
+    @property
+    def is_archive_full(self) -> bool:
+        """Whether the offers of audited guests are refused for now."""
+        return self._guest_shards.is_archive_full
+
     async def accept_shard_offer(self, ref: FileRef, holder: str) -> bool:
         """Fetch a shard that another node has just written. Returns whether this node now has it."""
         if self._files.policy.is_audited_guest(holder):

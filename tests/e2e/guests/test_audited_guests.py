@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
@@ -10,7 +11,9 @@ from managers.state.commands import Drain, TakeRole
 from managers.state.records.members import LEADER
 from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.audits import shard_source
+from p2p.exchange.audits.guest_replicator import ATTEMPTS_MAX, RETRY_S
 from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.audit.cheat_detection import LAST_SAMPLES
@@ -269,5 +272,24 @@ def test_all_nodes_take_who_is_audited_from_the_cluster_settings(tmp_path):
                 await policy.decide_or_poll_policy()
             world.mesh.cluster.configure({"jobs.trained_by": trusted})
             assert {policy.is_audited_guest(A) for policy in policies} == {expected}
+
+    run(tmp_path, test, (OWNER, A))
+
+
+def test_the_last_machine_offers_a_shard_again_that_the_leader_failed_to_fetch(tmp_path):
+    async def test(world: ExchangeCluster) -> None:
+        begin(world)
+        stem = play(world, A, games=1)
+        await count(world)
+        world.mesh.cluster.do(Drain(node=A))
+        replicator = world[A].exchange.replicator
+        with patch.object(world[OWNER].exchange.fetcher, "fetch", side_effect=FetchError("connection reset")):
+            for _ in range(ATTEMPTS_MAX):  # passes in quick succession count as one attempt
+                await replicator.replicate()
+        assert await replicator.flush_before_leaving()
+        world.elapsed_s += RETRY_S
+        await replicator.replicate()
+        assert world[OWNER].shards() == {stem}
+        assert not await replicator.flush_before_leaving()
 
     run(tmp_path, test, (OWNER, A))
