@@ -23,7 +23,7 @@ from ringrift_core.selfplay.shard_files import list_abandoned_files, list_shard_
 from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.shard_merge import BYTES_MAX
-from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
+from ringrift_core.storage import exists, is_read_error, make_folder, move_atomic, write_atomic
 
 PACK_S = 60.0  # interval between batches; a machine that vanishes loses the games of about this long
 # A shard is dated at most this long after its games, because audits use the date to find the job that played them.
@@ -96,12 +96,19 @@ def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
 
 
 def _read_pending_manifests(spool: Path) -> Iterator[ShardManifest]:
-    for name in (spool / PACKING).read_text().split():
+    """Yield the manifests of the batch. Damaged shards go to quarantine, and unreadable ones leave the batch."""
+    names = (spool / PACKING).read_text().split()
+    for name in tuple(names):
         try:
             yield read_shard(spool / name).manifest
         except ShardError as error:
-            logger.warning("moving a spooled shard to quarantine: %s", error)
-            quarantine_shard(spool / name, str(error))
+            if is_read_error(error):
+                logger.warning("leaving a spooled shard for the next batch: %s", error)
+                names.remove(name)
+                write_atomic(spool / PACKING, "\n".join(names).encode())
+            else:
+                logger.warning("moving a spooled shard to quarantine: %s", error)
+                quarantine_shard(spool / name, str(error))
 
 
 def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[ShardManifest]]:

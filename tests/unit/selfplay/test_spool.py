@@ -12,6 +12,7 @@ from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.spool import PACK_S, pack_spool
 from tests.support.builders.training_shards import NOON, games, shard
+from tests.support.system.io_errors import unreadable
 
 
 def fill(folder, numbers):
@@ -67,3 +68,13 @@ def test_a_damaged_file_holds_up_no_other(tmp_path):
     fill(tmp_path / "spool", [0, 2, 4])[0].write_bytes(b"cut")
     pack_spool(tmp_path / "spool", tmp_path / "out", time.time())
     assert packed_games(tmp_path / "out") == [2]
+
+
+@pytest.mark.parametrize("suffix", [".npz", ".json"])
+def test_an_unreadable_shard_waits_for_the_next_batch(tmp_path, suffix):
+    pool, out = tmp_path / "spool", tmp_path / "out"
+    with unreadable(fill(pool, [0, 2, 4])[0].with_suffix(suffix)):
+        pack_spool(pool, out, time.time())
+    assert packed_games(out) == [2]
+    pack_spool(pool, out, time.time(), force=True)
+    assert packed_games(out) == [1, 2]
