@@ -108,7 +108,7 @@ class PeerManifestCache:
         self._silent: dict[str, PeerManifest] = {}  # the last manifests of silent nodes
         self._digest_of = digest_of
         self._champions = champions
-        self._digests: dict[str, str] = {}  # the gossiped digest of each node's files when it was last polled
+        self._digests: dict[str, str] = {}  # the gossiped digest of each node's files, if its last poll succeeded
         self._skipped: dict[str, int] = {}  # polls skipped in a row, by node
         self._mismatches: dict[str, tuple[int, int]] = {}  # mismatched manifests in a row, and passes since then
         self._backoff: dict[str, int] = {}  # passes in which a slow node is skipped
@@ -246,7 +246,7 @@ class PeerManifestCache:
             return
 
         self._skipped[node] = 0
-        self._digests[node] = digest
+        self._digests.pop(node, None)
         async with self._slots:
             try:
                 async with asyncio.timeout(self._limits_for_node(node).list_s):
@@ -263,6 +263,7 @@ class PeerManifestCache:
             else:
                 limit = self._file_limit_for_node(node)
                 self._manifests[node] = await asyncio.to_thread(manifest.truncate, limit)
+                self._digests[node] = digest
                 if self._manifests[node].is_truncated and not old_manifest.is_truncated:
                     logger.warning("%s lists more than %d files: the oldest are ignored", node, limit)
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Callable
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 from pydantic import ValidationError
@@ -18,6 +19,7 @@ from p2p.exchange.manifests import (
     paginate_refs,
 )
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 
 
@@ -209,3 +211,16 @@ def test_a_slow_list_of_a_guest_does_not_delay_the_others(monkeypatch):
     peers._fetch_page = answer  # type: ignore[method-assign]
     asyncio.run(peers.refresh())
     assert peers.holders(f"{1:064x}") == ("n1",)
+
+
+@pytest.mark.parametrize("error", [CallError("n1", "connection reset"), asyncio.CancelledError()])
+def test_a_change_in_gossip_is_polled_until_its_manifest_has_arrived(error):
+    digests = {"n1": "one file"}
+    peers = PeerManifestCache(None, digests.keys, is_guest, digests.get)
+    peers._fetch_page = AsyncMock(side_effect=[page([ref(1)], [ref(1)]), error, page([ref(1), ref(2)], [ref(2)])])
+    asyncio.run(peers.refresh())
+    digests["n1"] = "two files"
+    for _ in range(3):
+        asyncio.run(peers.refresh())
+    assert peers.holders(ref(2).sha256) == ("n1",)
+    assert peers._fetch_page.call_count == 3
