@@ -27,6 +27,7 @@ POLL_S = 5.0
 STEP_S = 3600.0  # timeout for copying all waiting runs
 OFFER_S = 1200.0  # how long the other node may take to download one copy
 OFFERS_MAX = 3  # how many nodes are offered a copy until one takes it
+ATTEMPTS_MAX = 3  # how often the copy of one checkpoint is attempted
 
 logger = logging.getLogger(__name__)
 
@@ -39,7 +40,7 @@ class RunReplicator:
         self._node = files.node
         self.store = RunCopyStore(self._node.folder)
         self._assignees: dict[str, str] = {}  # the node that has each training, or had it last
-        self._saved: set[str] = set()  # jobs whose latest checkpoint has not been offered to another node
+        self._attempts_left: dict[str, int] = {}  # for each job whose latest checkpoint has not been copied
         self._next_at: dict[str, float] = {}  # when the next copy of a running job may be made
         self._offering = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -48,7 +49,7 @@ class RunReplicator:
     def on_checkpoint_report(self, job: Job, report: JobMessage) -> None:
         """Schedule a copy of a training run if its report says that it has saved a checkpoint."""
         if job.kind == "training" and report.get("event") == "saved":
-            self._saved.add(job.id)
+            self._attempts_left[job.id] = ATTEMPTS_MAX
             self._wake.set()
 
     async def replicate_saved_runs(self, *, at_once: bool = False) -> None:
@@ -58,10 +59,10 @@ class RunReplicator:
         """
         async with self._offering:
             active = self._track_active_trainings()
-            for job_id in [*self._saved]:
+            for job_id in [*self._attempts_left]:
                 job = active.get(job_id)
                 if job is None:
-                    self._saved.discard(job_id)
+                    del self._attempts_left[job_id]
                     self._next_at.pop(job_id, None)
                 elif at_once or job.node != self._files.live_nodes().me or await self._is_copy_due(job):
                     await self._replicate_run(job)
@@ -119,7 +120,7 @@ class RunReplicator:
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
         try:
             size_bytes = await asyncio.to_thread(estimate_archive_bytes_max, node.folder.run(job.id))
-        except StorageError:  # `_replicate_run` reports the fault
+        except StorageError:  # `_offer_newest_copy` reports the fault
             return True
         running_s = node.state.now - (job.started_at or node.state.now)
         return running_s >= run_backup_interval_s(node.state, node.name, size_bytes)
@@ -128,14 +129,19 @@ class RunReplicator:
         alive = self._files.live_nodes()
         if alive.nodes == {alive.me}:
             return
-        self._saved.discard(job.id)
+        attempts_left = self._attempts_left.pop(job.id) - 1
+        if not await self._offer_newest_copy(job, alive) and attempts_left:
+            self._attempts_left.setdefault(job.id, attempts_left)  # a newer checkpoint keeps all its attempts
+
+    async def _offer_newest_copy(self, job: Job, alive: LiveNodes) -> bool:
+        """Pack a run, and return whether another node has downloaded it."""
         try:
             ref = await self.prepare_newest_copy(job.id)
         except StorageError as error:
             logger.warning("RUN_COPIES: %s: %s", job.id, error)
-            return
+            return False
         if ref is None:
-            return
+            return False
 
         interval_s = run_backup_interval_s(self._node.state, alive.me, ref.size_bytes)
         self._next_at[job.id] = asyncio.get_running_loop().time() + interval_s
@@ -143,9 +149,12 @@ class RunReplicator:
         body = ref.model_dump_json().encode()
         for _ in range(OFFERS_MAX):
             node = choose_copy_holder(job.id, alive)
-            if node is None or await self._files.offer_file(f"the run of {job.id}", [node], path, body, OFFER_S):
-                return
+            if node is None:
+                break
+            if await self._files.offer_file(f"the run of {job.id}", [node], path, body, OFFER_S):
+                return True
             alive = replace(alive, nodes=alive.nodes - {node}, audited=alive.audited - {node})
+        return False
 
 
 def choose_copy_holder(job: str, alive: LiveNodes) -> str | None:

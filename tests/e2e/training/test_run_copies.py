@@ -2,6 +2,7 @@
 
 import logging
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -14,7 +15,12 @@ from p2p.exchange.manifests import RunCopyRef
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.storage import make_folder
-from ringrift_core.training.run_files.migration_archive import RunArchiveHeader, pack_run, read_archive_header
+from ringrift_core.training.run_files.migration_archive import (
+    ARCHIVED_FILES,
+    RunArchiveHeader,
+    pack_run,
+    read_archive_header,
+)
 from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.exchange.test_exchange import GAME, NAMES, ExchangeCluster, ExchangeNode, run
 from tests.e2e.programs import exchange_cluster
@@ -210,3 +216,23 @@ def test_a_rented_machine_copies_a_long_run_to_another_one_and_a_short_run_not_a
         assert copies(world) == {trainer: 1, other: 1}
 
     run(tmp_path, test, ("n1", trainer, other))
+
+
+@pytest.mark.parametrize(("failures", "is_copied"), [(2, True), (3, False)])
+def test_a_failed_copy_of_a_checkpoint_is_retried_twice(tmp_path: Path, failures: int, is_copied: bool):
+    async def test(world: ExchangeCluster) -> None:
+        cluster, runs = world.mesh.cluster, world["n1"].exchange.runs
+        name = cluster.enqueue(training())
+        cluster.lease(name, "n1")
+        folder = world["n1"].folder.run(name)
+        make_folder(folder)
+        for file in ARCHIVED_FILES:
+            (folder / file).write_text('{"step": 1}')
+        runs.on_checkpoint_report(cluster.job(name), {"event": "saved"})
+        with patch.object(world["n1"].exchange, "offer_file", return_value=False):
+            for _ in range(failures):
+                await runs.replicate_saved_runs(at_once=True)
+        await runs.replicate_saved_runs(at_once=True)
+        assert ("n2" in copies(world)) is is_copied
+
+    run(tmp_path, test, ("n1", "n2"))
