@@ -148,8 +148,8 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         self._loaded = asyncio.Event()
         self._serving = False
         self._waiting_proposals = 0
-        self._awaited_version = 0  # the version that includes the latest command of this node
-        self._hurry = asyncio.Event()  # set when that version rises
+        self._awaited_versions: list[int] = []  # the versions that this node's proposals are waiting for
+        self._hurry = asyncio.Event()  # set when a proposal begins to wait for a version
         self._needs_resync = False
         self._offloaded_epoch = 0  # the latest epoch in which this node skipped the leader to reduce its load
         self.outdated = RecentDivergences()
@@ -199,13 +199,20 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         try:
             async with asyncio.timeout(timeout_s):
                 response = await self._forward_proposal(body, asyncio.get_running_loop().time() + timeout_s)
-                self._awaited_version = response.version
-                self._hurry.set()
-                while self._version < response.version:
-                    await self.changed(response.version - 1, timeout_s)
+                await self._wait_for_version(response.version, timeout_s)
                 return decode_result(response.result)
         finally:
             self._waiting_proposals -= 1
+
+    async def _wait_for_version(self, version: int, timeout_s: float) -> None:
+        """Wait until a version is applied here, and poll without the usual pauses meanwhile."""
+        self._awaited_versions.append(version)
+        self._hurry.set()
+        try:
+            while self._version < version:
+                await self.changed(version - 1, timeout_s)
+        finally:
+            self._awaited_versions.remove(version)
 
     async def _forward_proposal(self, body: bytes, end_s: float) -> ProposeResponse:
         """Send a command to one voter after the other, until one accepts it.
@@ -342,7 +349,7 @@ class NonVoterConsensus(ConsensusBase[ClusterState, CommandResult], LeaderAwareC
         time = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, polled_s + timing.interval_min_s - time()))
         due_s = polled_s + min(timing.interval_max_s, len(self._state.members) / timing.polls_per_s)
-        if time() < due_s and self._version >= self._awaited_version:
+        if time() < due_s and self._version >= max(self._awaited_versions, default=0):
             self._hurry.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(due_s):

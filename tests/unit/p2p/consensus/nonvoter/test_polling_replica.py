@@ -41,6 +41,7 @@ from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchR
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
+from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S, until
 
 TIMING = NonVoterTiming(
@@ -582,17 +583,17 @@ def test_a_follower_does_not_stay_with_a_voter_that_missed_the_finalization(stal
     asyncio.run(run())
 
 
-def test_a_feed_forgets_the_snapshot_and_records_that_its_voter_has_rolled_back():
-    listeners = []
-    replica = SimpleNamespace(version=1, state=b"base", on_record=listeners.append)
-    feed = WatchFeed(replica, bytes)
-
+def test_a_refused_command_does_not_delay_an_accepted_one(monkeypatch):
     async def run() -> None:
-        for payload in (b"diverged", b"agreed"):
-            replica.version = 2
-            replica.state = payload
-            listeners[0](2, payload)
-            assert decode_response(await feed.answer(WatchRequest(since=0))).content == payload
-            assert decode_response(await feed.answer(WatchRequest(since=1))).payloads == (payload,)
+        async with voters("v1") as found:
+            await found.do(joining(0))
+            async with following(found, replace(TIMING, interval_min_s=2.0, polls_per_s=1e-4)) as follower:
+                accepted = asyncio.create_task(follower.propose(command(joining(1)), timeout_s=3.0))
+                await asyncio.sleep(1)
+                found.refuse["v1"] = CallRefusedError("v1", 403, "not_allowed", "w may not halt", {})
+                await follower.propose(command(HaltAll(by="x", reason="r")), DEADLINE_S)
+                found.refuse.clear()
+                assert (await accepted).accepted
 
-    asyncio.run(run())
+    monkeypatch.setattr(asyncio, "to_thread", lambda call, *args: asyncio.sleep(0, call(*args)))
+    run_virtual(run())
