@@ -38,6 +38,9 @@ class WatchedReplica(Protocol[S_co]):
     def on_record(self, listener: RecordListener) -> None:
         """Call `listener` with each record."""
 
+    def on_snapshot(self, listener: Callable[[int, S_co, S_co], None]) -> None:
+        """Call `listener` with the old version, the old state and the new state when a snapshot is installed."""
+
 
 @dataclass(frozen=True, slots=True)
 class WatchFeedLimits:
@@ -81,6 +84,7 @@ class WatchFeed(Generic[S]):
         self._snapshot_lock = asyncio.Lock()
         self.waiters = 0
         replica.on_record(self._append_record)
+        replica.on_snapshot(self._clear_on_rollback)
 
     async def answer(self, wanted: WatchRequest) -> bytes:
         """Respond to a non-voter.
@@ -124,13 +128,20 @@ class WatchFeed(Generic[S]):
         """Drop the kept records if they do not lead up to the replica's state: a snapshot was installed since."""
         if version is None:
             version = self._replica.version
-        if version < self._last_version:  # after a rollback, the same versions may get other contents
-            self._snapshots.clear()
-            self._frames.clear()
         if version != self._last_version:
-            self._records.clear()
-            self._bytes = 0
-            self._last_version = version
+            self._clear_records(version)
+
+    def _clear_on_rollback(self, old_version: int, _before: S, _after: S) -> None:
+        """Drop everything unless an installed snapshot is newer, because the same versions may get other contents."""
+        if self._replica.version <= old_version:
+            self._snapshots = OrderedDict()
+            self._frames.clear()
+            self._clear_records(self._replica.version)
+
+    def _clear_records(self, version: int) -> None:
+        self._records.clear()
+        self._bytes = 0
+        self._last_version = version
 
     def _append_record(self, version: int, payload: bytes) -> None:
         self._clear_records_on_gap(version - 1)
@@ -172,10 +183,11 @@ class WatchFeed(Generic[S]):
 
             version = self._replica.version
             state = self._replica.state
+            snapshots = self._snapshots  # a rollback during serialization discards this cache, and the result with it
             content = await asyncio.to_thread(self._serialize, state)
-            self._snapshots[version] = content
-            while len(self._snapshots) > SNAPSHOTS_MAX:
-                self._snapshots.popitem(last=False)
+            snapshots[version] = content
+            while len(snapshots) > SNAPSHOTS_MAX:
+                snapshots.popitem(last=False)
             return version, content
 
     def _encode_chunk(self, version: int, content: bytes, offset: int) -> bytes:
