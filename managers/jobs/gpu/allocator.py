@@ -267,7 +267,8 @@ class GpuAllocator:
             is_alone = len(ledger.grants) == 1
             if kind == "training":
                 ledger.is_low_on_memory = lacks_memory and is_alone
-            fits &= not lacks_memory and (is_alone or not ledger.gpu.exclusive)
+            is_crowded = ledger.grants[job].is_exclusive and bool(ledger.preemptible_grants)
+            fits &= not lacks_memory and not is_crowded and (is_alone or not ledger.gpu.exclusive)
         return fits
 
     def _refresh_ledgers(self) -> list[GpuLedger]:

@@ -8,6 +8,7 @@ from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, selfplay, training
+from tests.support.system.virtual_time import run_virtual
 
 
 class Clock:
@@ -102,3 +103,14 @@ def test_a_job_that_computes_elsewhere_is_found(granted, device, words):
     found = describe_device_mismatch(granted, device)
     assert words in found
     assert bool(found) == bool(words)
+
+
+def test_a_run_that_selfplay_has_crowded_out_does_not_start_until_selfplay_has_exited():
+    grants = grants_of(gpu(0), slots=2)
+    assert taken(grants, "selfplay1", "training1") == [0, 0]
+    for event in ("out_of_memory", "device_failed"):
+        grants.check_device_report("training1", {"event": event})
+    grants.release("training1")
+    assert run_virtual(grants.acquire("training1", training())) == ()
+    grants.release("selfplay1")
+    assert run_virtual(grants.acquire("training1", training())) == (gpu(0),)
