@@ -16,6 +16,7 @@ import shutil
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from math import inf
 from time import monotonic
 
 from managers.audit.time_budget import new_verification_budget, verification_time_limit_s
@@ -46,7 +47,7 @@ POLL_S = 1.0
 MISSING_S = 600.0  # a gauntlet whose files do not arrive within this time counts as refuted
 CHECK_S = 1800.0  # timeout of one check; most take seconds
 POLL_TIMEOUT_S = 4 * CHECK_S  # timeout of one pass over all waiting gauntlets
-RETRY_S = 60.0  # delay before retrying a check that could not run
+RETRY_S = 60.0  # delay before retrying a check that could not run, or a failed update of the unrated matches
 KNOWN_MAX = 1000  # how many verification results are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any matchup
 VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
@@ -74,6 +75,7 @@ class GauntletVerifier:
         self._clock = clock
         self._withdrawn = withdrawn
         self._listed: tuple[object, ...] = ()  # the inputs from which the lists of unrated matches were last built
+        self._relist_at = inf  # when a failed update of those lists is retried
         self._budget = new_verification_budget()
         self._wanted: dict[tuple[str, str], tuple[str, Job]] = {}  # result stems and jobs, by game and verdict
         self._faults: dict[str, str] = {}  # by the stem of the result: what is wrong, "" if it passes
@@ -163,13 +165,15 @@ class GauntletVerifier:
         refuted = frozenset(stem for stem, fault in self._faults.items() if fault)
         # Withdrawn guests may still submit matches, so the lists are rebuilt when their jobs end.
         running_jobs = frozenset(job.id for guest in guests for job in state.jobs.on(guest))
-        if (guests, refuted, running_jobs) == self._listed:
+        if (guests, refuted, running_jobs) == self._listed and self._clock() < self._relist_at:
             return
 
         self._listed = (guests, refuted, running_jobs)
+        self._relist_at = inf
         try:
             await asyncio.to_thread(update_unrated_matches, self._folder, state, guests, refuted)
         except StorageError as error:
+            self._relist_at = self._clock() + RETRY_S
             logger.warning(
                 "could not exclude withdrawn matches, so they may still count toward the ratings on this node: %s",
                 error,

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -17,6 +18,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, Complete, QueueGauntlet, RequeueJob
 from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
+from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.matches.match_file import list_rated_files
 from ringrift_core.storage import make_folder
@@ -280,3 +282,16 @@ def test_a_failed_ablation_needs_a_result_file_only_after_finalization(tmp_path,
     failed = job.model_copy(update={"outcome": desk.outcome.model_copy(update={"verdict": "failed"})})
     desk.cluster.state = desk.cluster.state.model_copy(update={"form": f"ringrift.state/{schema}"})
     assert (desk.evidence._lookup_fault(failed) is None) == is_verified
+
+
+def test_a_failed_exclusion_of_matches_is_retried_after_a_pause(tmp_path: Path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+    desk.withdrawn[GUEST] = desk.cluster.now
+    with patch.object(gauntlet_verifier, "write_rating_exclusions", side_effect=StorageError("the disk is full")):
+        asyncio.run(desk.evidence._refresh_unrated_matches())
+    asyncio.run(desk.evidence._refresh_unrated_matches())
+    assert desk.rated
+    desk.cluster.advance(RETRY_S)
+    asyncio.run(desk.evidence._refresh_unrated_matches())
+    assert not desk.rated
