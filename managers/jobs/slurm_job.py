@@ -14,11 +14,13 @@ import signal
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from math import inf
 from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.slurm_channel import SlurmSharedFiles
 from managers.runtime.child_processes import run_child
+from ringrift_core.backoff import backoff_s
 from ringrift_core.config.environment import copy_environment
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.runtime.lifecycle import OUT_OF_MEMORY_EVENT, exit_with_parent
@@ -139,17 +141,21 @@ def relay_output_until_exit(job: SlurmJob, stops: list[int]) -> int:
     queried_at = -QUERY_S
     ended_at = None
     is_cancelled = False
+    cancel_attempts = 0
+    cancel_at = -inf  # the earliest time for the next attempt
     beats = 0
     state = "PENDING"
     while (code := job.files.forward_output()) is None:
         sleep(POLL_S)
         now = monotonic()
-        should_cancel = bool(stops) and not is_cancelled
+        should_cancel = bool(stops) and not is_cancelled and now >= cancel_at
         if should_cancel or now - queried_at > (END_QUERY_S if is_cancelled else QUERY_S):
             queried_at = now
             job.files.touch_keepalive()
             try:
                 if should_cancel:
+                    cancel_attempts += 1
+                    cancel_at = now + backoff_s(POLL_S, cancel_attempts, QUERY_S)
                     job.cancel()
                     is_cancelled = True
                 state = job.state if ended_at is None else state

@@ -1,6 +1,8 @@
 """What a node is told of a job that Slurm has ended; tests/e2e/jobs/test_slurm.py has a real Slurm."""
 
 import json
+import signal
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -96,3 +98,16 @@ def test_a_job_has_ended_when_all_it_left_is_visible_and_its_net_is_registered_h
     assert (files.forward_output(), capfd.readouterr().out) == (0, done)
     files.register_candidate()
     assert ModelRegistry(tmp_path / "models").find(net.sha256).version == 1
+
+
+def test_a_failing_cancellation_is_retried_with_backoff(monkeypatch):
+    job = Job(monkeypatch, "RUNNING", 0, visible_at=100)
+    attempted_at = []
+
+    def cancel() -> None:
+        attempted_at.append(job.now)
+        raise slurm_job.SlurmError("the controller is down")
+
+    job.cancel = cancel
+    slurm_job.relay_output_until_exit(job, [signal.SIGTERM])
+    assert [later - earlier for earlier, later in pairwise(attempted_at)] == [1, 2, 4, 8, 16, 30, 30]
