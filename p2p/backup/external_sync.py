@@ -164,7 +164,11 @@ class BackupScheduler:
     async def _run_backup_process(self, beat: Beat) -> tuple[int, Sequence[str]]:
         """Run the child process, and return its exit code and its last lines."""
         command = [*COMMAND, str(self._folder.root), str(self._target)]
-        process = await start_child_async(command, is_worker=True, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
+        try:
+            process = await start_child_async(command, is_worker=True, stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
+        except OSError as error:
+            return 1, [f"its process could not be started: {error}"]
+
         lines = deque[str](maxlen=LINES_MAX)
         silent_beats = 0
 

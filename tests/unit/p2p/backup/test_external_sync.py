@@ -5,6 +5,7 @@ import os
 import threading
 import time
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -135,3 +136,9 @@ def test_nodes_with_the_same_folder_write_one_after_the_other(node):
     node.poll()
     assert node.head.exists()
     assert EXTERNAL_SYNC_LEADER not in node.cluster.state.roles, "another one may write at once"
+
+
+def test_the_writer_role_is_released_if_the_child_cannot_start(node, monkeypatch):
+    monkeypatch.setattr(external_sync, "start_child_async", AsyncMock(side_effect=OSError("too many open files")))
+    assert node.poll() == {"Failing"}
+    assert EXTERNAL_SYNC_LEADER not in node.cluster.state.roles
