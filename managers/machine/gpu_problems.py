@@ -109,19 +109,20 @@ class GpuProblemDetector:
     def find_conditions(self, gpus: GpuSnapshot, use: GpuJobAllocation = NO_USE) -> Iterator[Condition]:
         """Yield the conditions of the GPUs in a new snapshot."""
         if gpus.trouble:
-            yield Condition(type=ConditionType.GPU_DEGRADED, message=gpus.trouble)
+            yield Condition(type=ConditionType.GPU_DEGRADED, subject="driver", message=gpus.trouble)
             return
 
         broken = [gpu for gpu in gpus.devices if gpu.trouble]
         for gpu in broken:
             text = f"GPU {gpu.index} cannot be used ({gpu.trouble}); check dmesg and restart the machine"
-            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=gpu.index)
+            yield Condition(type=ConditionType.GPU_DEGRADED, subject=f"GPU {gpu.index}", message=text, value=gpu.index)
 
         if self._inventory is not None and not broken:
             missing_gpus = self._inventory.update_and_find_missing(gpus.devices, self._clock())
             if missing_gpus:
                 yield Condition(
                     type=ConditionType.GPU_DEGRADED,
+                    subject="missing",
                     message=describe_missing_gpus(missing_gpus),
                     value=len(missing_gpus),
                 )
@@ -130,7 +131,8 @@ class GpuProblemDetector:
         idle_loads = {index: load for index, load in loads.items() if load is not None and load < 100 * IDLE_SHARE}
         if idle_loads:
             text = describe_idle_gpus(idle_loads, use, len(loads))
-            yield Condition(type=ConditionType.GPU_DEGRADED, message=text, value=min(idle_loads.values()) / 100)
+            busy_share = min(idle_loads.values()) / 100
+            yield Condition(type=ConditionType.GPU_DEGRADED, subject="idle", message=text, value=busy_share)
 
     def _average_load(self, gpu: Gpu, jobs: int) -> float | None:
         """Record a GPU's load, and return its average over the last whole period, in percent.
