@@ -119,9 +119,17 @@ class FallbackDurationModel:
         else:
             training = self.settings.training
             cores_max = max((member.cores for member in self.state.members.values()), default=1)
-            steps = training.bootstrap_steps or USUAL_STEPS
+            steps = self._next_run_steps(game)
             cores = training.threads or (cores_max if len(self.settings.active_games) == 1 else 1)
         return float(steps * scale_cost_to_board_size(game, STEP) / max(1, cores) ** THREADS_POWER)
+
+    def _next_run_steps(self, game: str) -> int:
+        training = self.settings.training
+        has_net = self.state.learner(game).player is not None
+        steps = training.steps if has_net else training.bootstrap_steps
+        if steps == "auto" or not steps:
+            return USUAL_STEPS
+        return steps
 
     def _with_uncertainty(self, seconds: float, *, by_net: bool = True) -> TimeEstimate:
         """Turn a modelled duration into a range. `by_net` means that the work uses a net, so a GPU may speed it up."""

@@ -223,3 +223,13 @@ def test_a_rate_is_zero_soon_after_selfplay_has_ended_and_the_pause_is_not_measu
     rate.record(300.0, 60, is_playing=False)
     rate.record(330.0, 120)
     assert rate.games_per_h(330.0) == 7200.0
+
+
+def test_the_guess_for_a_run_uses_the_bootstrap_steps_only_without_a_net():
+    def guess_s(loop: StateBuilder, **training: int) -> float:
+        settings = Settings.model_validate({"training": training})
+        return FallbackDurationModel(loop.state, settings).job_duration(GAME, "training").likely_s
+
+    new, trained = single_node(), taught(60)
+    assert guess_s(new, bootstrap_steps=10) < guess_s(new, steps=10) == guess_s(new)
+    assert guess_s(trained, steps=10) < guess_s(trained, bootstrap_steps=10) == guess_s(trained)
