@@ -19,8 +19,8 @@ from p2p.doctor.facts import (
 )
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_probe_failure
 from p2p.node.settings_conflicts import IGNORED_ADVICE
+from ringrift_core.config.address_parsing import is_loopback_host
 
-LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
 TOKEN_CHARS_MIN = 16
 MAKE_TOKEN = "(umask 077; head -c 24 /dev/urandom | base64 > admin.token)"  # noqa: S105 - a command
 OWN_PORT = "node.port"  # a node can work without its other ports
@@ -68,7 +68,7 @@ def check_port(facts: PortFacts) -> Condition:
 def check_token(facts: TokenFacts, listening: ListenHostAndTlsFacts) -> Condition:
     """Whether a token exists where one is needed, is long enough, and cannot be read by others."""
     name = f"{facts.name} token"
-    is_exposed = listening.host not in LOOPBACK
+    is_exposed = not is_loopback_host(listening.host)
     if facts.trouble:
         return fail(name, f"{facts.source}: {facts.trouble}", f"create one with: {MAKE_TOKEN}")
     if not facts.source and is_exposed:

@@ -71,6 +71,7 @@ ADMIN = TokenFacts(name="admin", source="admin.token", chars=32)
     ("facts", "listening", "level", "words"),
     [
         (TokenFacts(name="admin"), HERE, OK, "only this machine"),
+        (TokenFacts(name="admin"), ListenHostAndTlsFacts(host="127.0.0.2"), OK, "only this machine"),
         (TokenFacts(name="admin"), EVERYWHERE, FAIL, "--admin-token-file"),
         (TokenFacts(name="admin"), ListenHostAndTlsFacts(host="0.0.0.0", now=True), OK, "the running node has one"),
         (TokenFacts(name="cluster"), EVERYWHERE, OK, "no other node can join"),
