@@ -86,7 +86,7 @@ async def probe_peer_health(http: HttpClient, address: str, now_s: Callable[[], 
         async with await http.send_streaming("GET", address, "/health", limits=LIMITS) as response:
             round_trip_midpoint = (sent_at + now_s()) / 2
             date = response.headers.get("Date", "")
-            content = await response.content.read(RESPONSE_BYTES_MAX)
+            content = await _read_body(response)
     except aiohttp.ClientConnectorCertificateError as error:
         return facts.model_copy(update={"connects": True, "trouble": describe_connect_error(error.certificate_error)})
     except aiohttp.ClientConnectorError as error:
@@ -114,7 +114,7 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         async with await http.send_streaming("GET", address, "/cluster/who", limits=LIMITS, headers=headers) as reply:
-            info = NodeInfo.model_validate_json(await reply.content.read(RESPONSE_BYTES_MAX))
+            info = NodeInfo.model_validate_json(await _read_body(reply))
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
@@ -125,17 +125,23 @@ async def fetch_cluster_id(http: HttpClient, address: str, token: str | None) ->
 async def diff_settings_with_peer(http: HttpClient, address: str, token: str | None, explicit: Values) -> str:
     """Describe the explicit values that differ from a node's effective ones; "" if none do, or they are unknown."""
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
-    content = b""
     try:
         async with await http.send_streaming("GET", address, "/config", limits=LIMITS, headers=headers) as response:
-            while chunk := await response.content.read(RESPONSE_BYTES_MAX - len(content)):
-                content += chunk
+            content = await _read_body(response)
         in_force = parse_config_response(content).with_defaults
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):
         return ""
     return one_line(describe_differences(find_overridden_values(explicit, in_force), in_force, "cluster"))
+
+
+async def _read_body(response: aiohttp.ClientResponse) -> bytes:
+    """Read a body to its end, or up to RESPONSE_BYTES_MAX."""
+    content = b""
+    while chunk := await response.content.read(RESPONSE_BYTES_MAX - len(content)):
+        content += chunk
+    return content
 
 
 def _parse_health_status(content: bytes) -> str:

@@ -11,6 +11,7 @@ from email.utils import format_datetime
 from pathlib import Path
 
 import pytest
+from aiohttp import StreamReader
 
 from managers.log.disk import LOCK, DiskFolder
 from managers.log.durable_log import DurableLog
@@ -387,3 +388,14 @@ def test_every_check_is_in_the_report(tmp_path: Path):
         "models",
         "admin token",
     } <= set(names)
+
+
+def test_a_response_that_arrives_in_parts_is_read_whole(monkeypatch: pytest.MonkeyPatch):
+    async def probe() -> PeerFacts:
+        async with HttpClient() as http:
+            return await probe_peer_health(http, node.url.removeprefix("http://"), lambda: NOW)
+
+    read = StreamReader.read
+    monkeypatch.setattr(StreamReader, "read", lambda stream, size: read(stream, min(size, 5)))
+    with RecordedNode({"GET /health": {"status": "ok"}}) as node:
+        assert asyncio.run(probe()).health == "ok"
