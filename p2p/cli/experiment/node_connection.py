@@ -1,6 +1,7 @@
 """Connects an `experiment` command to a node, and prints the responses.
 
-Where no node is running in the data folder, the command runs one that does nothing but experiments.
+Where no node is running in the data folder, the command runs one that starts no jobs except those of experiments.
+Like every node, it keeps up its files and its backup.
 """
 
 import asyncio
