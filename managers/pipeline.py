@@ -155,6 +155,8 @@ class Pipeline:
             logger.warning("%s: %s: %s", condition.game, condition.reason.lower(), condition.message)
         await self.promotion.log.open(self.node.folder.promotion_requests)
 
+        journal_seq = self.journal.go_live(self.consensus.state.seq)
+        self._report_missed_events(journal_seq, self.consensus.state.seq)
         self.consensus.on_applied(self._on_applied)
         self.consensus.on_snapshot(self._on_snapshot)
         if self.consensus.leader_term is not None:  # a node that already leads, as in a cluster of one, joins at once
@@ -580,9 +582,12 @@ class Pipeline:
         if len(after.members) <= SMALL_CLUSTER_MAX or self._is_due("wake", WAKE_S_PER_MEMBER * len(after.members)):
             self.wake_controllers()
 
+    def _report_missed_events(self, known_seq: int, present_seq: int) -> None:
+        if present_seq > known_seq:
+            self.journal.note_gap(known_seq, present_seq)
+            self.node.events.publish_events_missed(known_seq, present_seq)
+
     def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:
         """A snapshot replaced the state: emit an event about the skipped changes and run the controllers at once."""
-        if after.seq > before.seq:
-            self.journal.note_gap(before.seq, after.seq)
-            self.node.events.publish_events_missed(before.seq, after.seq)
+        self._report_missed_events(before.seq, after.seq)
         self.wake_controllers()

@@ -106,6 +106,7 @@ class EventJournal:
         self.retained: tuple[JournalEntry, ...] = ()  # in the order of their cursors
         self._forgotten = BEGINNING  # up to this cursor, only retained events are kept
         self._seq = 0
+        self._is_live = False  # whether the node publishes the events of transitions, so that they are not read back
         self._holes: tuple[tuple[int, int], ...] = ()  # pairs of seqs: no events are known in between
         self._changed = asyncio.Event()  # set, and replaced, with every event
 
@@ -130,7 +131,19 @@ class EventJournal:
         """Start at this seq of the state, unless there are events of earlier ones already."""
         if not self._seq and seq:
             self._forgotten = (seq, LAST)
-        self.advance(seq)
+            self.advance(seq)
+
+    def catch_up(self, before: ClusterState, after: ClusterState, result: CommandResult) -> None:
+        """Read back a record that is applied while the node is starting, unless a snapshot has skipped earlier ones."""
+        self.begin(before.seq)
+        if not self._is_live and before.seq == self._seq:
+            self.read_back(before, after, result)
+
+    def go_live(self, seq: int) -> int:
+        """Stop catching up, because the node publishes the events after `seq`. Return the seq that was reached."""
+        self.begin(seq)
+        self._is_live = True
+        return self._seq
 
     def advance(self, seq: int) -> None:
         """Record the present seq of the state, even when its latest command caused no event."""

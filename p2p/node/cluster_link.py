@@ -105,6 +105,7 @@ class ClusterLink:
 
         self.consensus: ConsensusSwitch[ClusterState, CommandResult] = ConsensusSwitch(create_engine(self))
         self.consensus.on_applied(self._reset_breakers_on_join)
+        self.consensus.on_applied(self.journal.catch_up)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

@@ -12,9 +12,11 @@ import pytest
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
-from managers.pipeline import REQUESTED_PROMOTIONS
+from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.supervisor import ServiceFailedError
+from managers.state.commands import CommandEnvelope, HaltAll, ResumeAll, encode
+from managers.state.state_machine import StateMachine
 from p2p.auth.expiry_warnings import NOTICE_S
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
@@ -28,6 +30,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from tests.support.nodes.process_cluster import COMPUTES, is_converged
+from tests.support.system.waiting import DEADLINE_S
 from tests.support.virtual.cluster import LEARNS, virtual_cluster
 from tests.support.virtual.rental import API_KEY, RENTED_MACHINE, open_market
 from tests.support.virtual.webhook import Webhook
@@ -166,3 +169,28 @@ def start_with_faults(cluster):
         "ReloadFailed", "TokenExpiring", "GpuFallback", "TrainingStalled", "BackupDriveMissing",
         "NotificationFailing", "LocalStateFailing", "NodeUnschedulable",
     }  # fmt: skip
+
+
+@pytest.mark.parametrize(("is_snapshot", "expected"), [(False, "LOOP_HALTED"), (True, "EVENTS_MISSED")])
+def test_a_change_of_state_while_a_node_is_starting_reaches_its_journal(tmp_path, monkeypatch, is_snapshot, expected):
+    start = Pipeline.__aenter__
+
+    async def halt_and_start(pipeline: Pipeline) -> Pipeline:
+        engine = pipeline.consensus.engine
+        halt = encode(CommandEnvelope(client="b", sequence=1, at=time.time(), body=HaltAll(by="admin", reason="test")))
+        if is_snapshot:
+            halted_state, _ = StateMachine().apply(engine.state, halt)
+            engine._replace_state(halted_state, engine.version)
+        else:
+            await engine.propose(halt, DEADLINE_S)
+        return await start(pipeline)
+
+    async def list_events() -> list[str]:
+        settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="node", cores=1))
+        async with run_node_without_http(settings, duty=REQUESTED_PROMOTIONS) as node:
+            await node.local.write(ResumeAll(by="admin"))
+            return [entry.row.type for entry in node.link.journal.latest(1000)]
+
+    monkeypatch.setattr(Pipeline, "__aenter__", halt_and_start)
+    events = [event for event in asyncio.run(list_events()) if event.startswith(("LOOP_", "EVENTS_"))]
+    assert events == [expected, "LOOP_RESUMED"]
