@@ -14,7 +14,7 @@ from managers.deciders.scheduling.trial_scheduler import SHARES_MAX, admitted_ex
 from managers.experiments.arms import format_values, stable_net_name
 from managers.experiments.base_settings import find_changed_values, read_base_values
 from managers.experiments.planner import format_cost
-from managers.experiments.schemas import ExperimentReport, TrialReport, VariantReport
+from managers.experiments.schemas import ArmCurve, ExperimentCurves, ExperimentReport, TrialReport, VariantReport
 from managers.report.text_format import count_with_noun
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_messages import describe_job_end_reason
@@ -74,6 +74,16 @@ def build_report(state: ClusterState, experiment: Experiment, settings: Settings
         share=plan.share,
         used_share=used_share,
     )
+
+
+def build_curves(experiment: Experiment) -> ExperimentCurves:
+    """Collect the loss curves that the trials of an experiment have reported."""
+    curves = []
+    for number, result in sorted(experiment.results.items()):
+        for arm, (run, points) in enumerate(zip(experiment.plan.design.runs, result.outcome.curves, strict=False)):
+            if points:
+                curves.append(ArmCurve(trial=number + 1, arm=arm, batch=run.batch, points=points))
+    return ExperimentCurves(curves=tuple(curves))
 
 
 def _build_variant_report(plan: ExperimentPlan, result: VariantResult, base: Values, changed: Values) -> VariantReport:

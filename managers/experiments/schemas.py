@@ -8,7 +8,7 @@ from managers.state.printable_line import Line
 from managers.state.records.base import Name, StateRecord
 from managers.state.records.experiments import ExperimentStatus
 from managers.state.records.settings import SettingValue
-from managers.state.records.tasks import TRIALS_MAX, VARIANTS_MAX
+from managers.state.records.tasks import TRIALS_MAX, VARIANTS_MAX, TrialCurve
 
 SEEDS_MIN = 3
 GAMES_MAX = 1_000_000
@@ -101,6 +101,21 @@ class ExperimentReport(StateRecord):
     share: float
     used_share: float
     base: str = ""  # the label of the base; nodes of 0.4.0 send none
+
+
+class ArmCurve(StateRecord):
+    """The training losses of the base or a variant in one trial."""
+
+    trial: int  # counts from 1
+    arm: int  # 0 for the base, or the number of a variant
+    batch: int  # samples per step
+    points: TrialCurve
+
+
+class ExperimentCurves(StateRecord):
+    """The loss curves of the first trials of a training experiment."""
+
+    curves: tuple[ArmCurve, ...]
 
 
 class ExperimentList(StateRecord):

@@ -20,6 +20,7 @@ from ringrift_core.evaluation.gate.roles import ABLATIONS
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # an outcome keeps the ratings of this many of the strongest agents
+EXPERIMENT_CURVES_MAX = 9  # every node stores the state, so it has only this many loss curves of an experiment
 Report = Mapping[str, object]
 Record = TypeVar("Record", bound=BaseModel)
 
@@ -32,6 +33,9 @@ async def build_complete_command(job: Job, done: Report, schema: int = SCHEMA_NE
     Raises InvariantError if the report is malformed.
     """
     outcome = fit_to_schema(parse_outcome(job, done), schema)
+    if isinstance(job.task, tasks.TrialTask) and schema >= tasks.TrialLossPoint.SINCE:
+        curves = await asyncio.to_thread(_read_trial_curves, job.task, done)
+        outcome = outcome.model_copy(update={"curves": curves})
     curve: LossCurve = ()
     if job.kind == "training" and "candidate" in done:
         curve = await asyncio.to_thread(_read_loss_curve, Path(str(done["candidate"])).parent)
@@ -50,7 +54,22 @@ def fit_to_schema(outcome: tasks.JobOutcome, schema: int) -> tasks.JobOutcome:
     return outcome
 
 
-def _read_loss_curve(run_folder: Path) -> LossCurve:
+def _read_trial_curves(task: tasks.TrialTask, done: Report) -> tuple[tasks.TrialCurve, ...]:
+    """Read the losses of each arm of a trial, unless the earlier trials use up EXPERIMENT_CURVES_MAX."""
+    run_folders = done.get("runs")
+    if not isinstance(run_folders, list) or (task.number + 1) * len(run_folders) > EXPERIMENT_CURVES_MAX:
+        return ()
+    curves = []
+    for run_folder in run_folders:
+        points = []
+        for sample in _read_loss_curve(Path(str(run_folder)), tasks.TRIAL_POINTS_MAX):
+            losses = {name: round(getattr(sample, name), 4) for name in LOSSES}
+            points.append(tasks.TrialLossPoint(step=sample.step, **losses))
+        curves.append(tuple(points))
+    return tuple(curves)
+
+
+def _read_loss_curve(run_folder: Path, points_max: int = RUN_SAMPLES_MAX) -> LossCurve:
     """Read a run's losses. An unreadable file gives an empty curve, since the net matters more than its curve."""
     try:
         return tuple(
@@ -58,7 +77,7 @@ def _read_loss_curve(run_folder: Path) -> LossCurve:
                 {"step": point.step, "learning_rate": point.learning_rate}
                 | {name: point.loss.get(name) for name in LOSSES}
             )
-            for point in read_loss_curve(run_folder, RUN_SAMPLES_MAX, with_validation=False)
+            for point in read_loss_curve(run_folder, points_max, with_validation=False)
         )
     except (StorageError, ValidationError) as error:
         logger.warning("the learning curves will lack the training losses in %s: %s", run_folder, error)

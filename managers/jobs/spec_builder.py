@@ -172,7 +172,7 @@ def _build_trial_spec(
 ) -> spec.ExperimentTrialSpec:
     runs = []
     for arm, run in enumerate(task.runs):
-        arm_fields = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
+        arm_fields = {"out": folder.trial_run(name, arm), "precision": resolve_precision(run, precision)}
         training = _build_training_spec(run, folder, name, cores)
         runs.append(training.model_copy(update={**arm_fields, "registry": None, "rounds": None}))
     trained_nets = [str(run.out / CANDIDATE_FILE) for run in runs]

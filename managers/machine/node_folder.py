@@ -222,6 +222,10 @@ class NodeFolder:
         """The file that tells a gauntlet job on this node which parts other nodes play."""
         return self.job(name) / "parts.json"
 
+    def trial_run(self, job: str, arm: int) -> Path:
+        """The folder in which a trial trains one arm of its experiment."""
+        return self.run(job) / f"arm-{arm}"
+
     def run(self, name: str) -> Path:
         """The folder of a training run."""
         return self.job(name) / "run"

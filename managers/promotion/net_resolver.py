@@ -90,7 +90,7 @@ def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[st
 
     Raises UnknownNetError if no net matches, and AmbiguousNetError if several do.
     """
-    matches = _match_name(nets, typed) or _match_keyword(nets, normalize_keyword(typed))
+    matches = match_nets(nets, typed)
     matches = [net for net in matches if net.game in preferred_games] or matches
     if not matches:
         raise UnknownNetError(_explain_unknown_net(typed))
@@ -98,6 +98,11 @@ def resolve_net(nets: Sequence[NetT], typed: str, preferred_games: Collection[st
         choices = ", ".join(f"{net.sha256[:12]} ({net.game})" for net in matches[:CHOICES_MAX])
         raise AmbiguousNetError(f"{typed!r} matches several nets; use a digest, such as {choices}")
     return matches[0]
+
+
+def match_nets(nets: Sequence[NetT], typed: str) -> list[NetT]:
+    """Return all nets that a user's text may mean. Reads the disk if the text names a bundled net."""
+    return _match_name(nets, typed) or _match_keyword(nets, normalize_keyword(typed))
 
 
 def bundled_net_name(nets: Sequence[ListedNet], typed: str) -> str | None:

@@ -10,7 +10,7 @@ import typer
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_resolver import UnknownNetError, bundled_net_name, resolve_net, split_player
-from managers.report.learning.listings import list_model_rows
+from managers.report.learning.listings import MODELS_MAX, list_model_rows
 from managers.report.learning.records import ModelRow
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
@@ -18,7 +18,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.schemas.responses import ModelsResponse
 from p2p.cli.shared_options import resolve_game
 from p2p.cli.target_node import NodeTarget, call_node, parse_response
-from p2p.client.nets import NetClient
+from p2p.client.nets import NetClient, build_models_path
 from p2p.membership.repair.stored_state import read_stopped_node_state
 from p2p.transport.client.errors import NodeNotRunningError
 from ringrift_core.config.schema import Settings
@@ -50,7 +50,7 @@ class ClusterLookup:
 
     @cached_property
     def nets(self) -> tuple[ModelRow, ...]:
-        """The nets of all games."""
+        """The nets of all games. A running node may leave out old ones that have no name and were never champion."""
         if self._status is not None:
             return parse_response(ModelsResponse, call_node(self.node, "/models")).models
         return list_model_rows(self._state, ModelRegistry(self._folder.models), tuple(self._state.learners))
@@ -98,7 +98,10 @@ class ClusterLookup:
 
     def find_net(self, typed: str, game: str | None = None) -> ModelRow:
         """Find the net that a user's text means, in one game or in all. Raises the errors of `resolve_net`."""
-        return resolve_net([net for net in self.nets if game in {None, net.game}], typed, self.games)
+        nets = self.nets
+        if self._status is not None and len(nets) >= MODELS_MAX:
+            nets = parse_response(ModelsResponse, call_node(self.node, build_models_path(game, typed))).models
+        return resolve_net([net for net in nets if game in {None, net.game}], typed, self.games)
 
     def find_bundled_file(self, typed: str, game: str | None) -> Path | None:
         """Return the file of the bundled net that a text means, if any."""

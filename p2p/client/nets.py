@@ -7,6 +7,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import BinaryIO, TypeVar
+from urllib.parse import urlencode
 
 from pydantic import BaseModel
 
@@ -32,6 +33,16 @@ RETRIES_MAX = 30  # consecutive retries of a request; enough to outlast an elect
 TRANSIENT = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.SERVICE_UNAVAILABLE})
 
 Response = TypeVar("Response", bound=BaseModel)
+
+
+def build_models_path(game: str | None, search: str | None) -> str:
+    """Return the path that lists the nets of a game that match a search. An omitted argument matches all nets."""
+    query = {}
+    if game is not None:
+        query["game"] = str(ConfigKey.parse_typed(game))
+    if search:
+        query["search"] = search
+    return f"/models?{urlencode(query)}" if query else "/models"
 
 
 class NetClient:
@@ -110,8 +121,8 @@ class NetClient:
         """Find a net by its name, its role, a version such as `v3`, or the first digits of its digest."""
         if DIGEST_PREFIX.fullmatch(net):
             return self._request("GET", f"/models/{net}", ModelRow)
-        query = "" if game is None else f"?game={ConfigKey.parse_typed(game)}"
-        return resolve_net(self._request("GET", f"/models{query}", ModelsResponse).models, net, preferred_games)
+        matches = self._request("GET", build_models_path(game, net), ModelsResponse).models
+        return resolve_net(matches, net, preferred_games)
 
     def set_label(self, sha256: str, name: str | None = None, note: str | None = None) -> ModelRow:
         """Set the name or the note of a net. "" removes it."""

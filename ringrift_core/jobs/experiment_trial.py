@@ -1,7 +1,7 @@
 """The trial job: one seed of a training experiment, or one part of a match experiment (docs/design/experiments.md).
 
-It trains all arms on the same window, plays each variant against the base from the same openings, and reports counts
-only. Its nets stay in the job's folder, and its games are not stored, so neither reaches ratings or training.
+It trains all arms on the same window, plays each variant against the base from the same openings, and reports the
+counts. Its nets stay in the job's folder, and its games are not stored, so neither reaches ratings or training.
 """
 
 from collections.abc import Callable, Sequence
@@ -39,7 +39,7 @@ def run_trial(spec: ExperimentTrialSpec, emit: EmitReport, stopped: Callable[[],
     except JobStopped:
         emit({"event": "stopped"})
         return
-    emit({"event": "done", "counts": counts, "diverged": diverged})
+    emit({"event": "done", "counts": counts, "diverged": diverged, "runs": [str(run.out) for run in spec.runs]})
 
 
 def choose_openings(spec: ExperimentTrialSpec) -> tuple[Opening, ...]:

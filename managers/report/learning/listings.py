@@ -1,9 +1,11 @@
-"""Nets and ratings as rows for people and scripts; pure, except that `list_model_rows` reads the registry."""
+"""Nets and ratings as rows for people and scripts; pure, except that listing nets reads the registry."""
 
 from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
 from itertools import zip_longest
 
-from managers.promotion.net_resolver import net_role
+from managers.promotion.net_resolver import KnownNet, match_nets, net_role
 from managers.promotion.net_versions import NetVersionResolver
 from managers.report.learning.records import ChampionPeriodRow, EloRow, ModelRow
 from managers.state.cluster_state import ClusterState
@@ -14,18 +16,74 @@ from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.registry import ModelRegistry
+from ringrift_core.text_normalization import normalize_keyword
 
-MODELS_MAX = 5000  # a response lists at most this many nets
+MODELS_MAX = 5000  # a response lists this many of the latest nets, and older ones only if they are always listed
+SEARCH_DIGITS_MIN = 4  # a shorter word of a search is not taken for the start of a digest
+
+
+@dataclass(frozen=True, slots=True)
+class IndexedNet(KnownNet):
+    """The facts by which a net is found and sorted."""
+
+    at: float
+    note: str
+    is_always_listed: bool  # it has a name, is the current net, or is or was champion
+
+
+class NetIndex:
+    """All nets of some games, the latest first. Rows are expensive, so they are built only on request."""
+
+    def __init__(self, state: ClusterState, registry: ModelRegistry, games: Iterable[str]) -> None:
+        """Index the nets of the state and the registry. Raise StorageError if the registry cannot be read."""
+        self._state = state
+        self._rows: dict[IndexedNet, ModelRow] = {}  # requests that share the index also share its rows
+        self._versions = {game: NetVersionResolver(state.learner(game), registry) for game in games}
+        self.nets = [net for game in self._versions for net in self._index_game(game)]
+        self.nets.sort(key=lambda net: -net.at)
+
+    def search(self, game: str | None = None, text: str | None = None) -> list[IndexedNet]:
+        """Return the nets that a text names, or that match all of its words. An omitted argument matches all nets."""
+        nets = [net for net in self.nets if game in {None, net.game}]
+        if not text:
+            return nets
+        named_digests = {net.sha256 for net in match_nets(nets, text)}
+        words = normalize_keyword(text).split()
+        return [net for net in nets if net.sha256 in named_digests or all(_matches_word(net, word) for word in words)]
+
+    def build_row(self, net: IndexedNet) -> ModelRow:
+        """Build the row of one net."""
+        if net not in self._rows:
+            self._rows[net] = _build_model_row(self._state.learner(net.game), net.sha256, self._versions[net.game])
+        return self._rows[net]
+
+    def build_listing(self, nets: Iterable[IndexedNet], limit: int) -> tuple[ModelRow, ...]:
+        """Build the rows of the first `limit` nets, and of all further ones that are always listed."""
+        return tuple(self.build_row(net) for rank, net in enumerate(nets) if rank < limit or net.is_always_listed)
+
+    def _index_game(self, game: str) -> Iterable[IndexedNet]:
+        learner = self._state.learner(game)
+        versions = self._versions[game]
+        important_digests = {learner.current, *(reign.sha256 for reign in learner.reigns)}
+        for sha256 in versions.generations:
+            net = learner.nets.get(sha256)
+            name = "" if net is None else net.name
+            yield IndexedNet(
+                game=game,
+                sha256=sha256,
+                name=name,
+                version=versions.listed.get(sha256),
+                role=net_role(learner, sha256),
+                at=versions.stored[sha256].registered_at.timestamp() if net is None else net.at,
+                note="" if net is None else net.note,
+                is_always_listed=bool(name) or sha256 in important_digests,
+            )
 
 
 def list_model_rows(state: ClusterState, registry: ModelRegistry, games: tuple[str, ...]) -> tuple[ModelRow, ...]:
     """List all nets of these games, the latest first. Raise StorageError if the registry cannot be read."""
-    rows: list[ModelRow] = []
-    for game in games:
-        learner = state.learner(game)
-        versions = NetVersionResolver(learner, registry)
-        rows += [_build_model_row(learner, sha256, versions) for sha256 in versions.generations]
-    return tuple(sorted(rows, key=lambda row: -row.at)[:MODELS_MAX])
+    index = NetIndex(state, registry, games)
+    return tuple(map(index.build_row, index.nets))
 
 
 def list_elo_rows(state: ClusterState, game: str) -> tuple[EloRow, ...]:
@@ -48,6 +106,14 @@ def superseded_elo(learner: Learner, sha256: str) -> float | None:
         return rating.elo
     reigns = (reign for reign in reversed(learner.reigns) if reign.sha256 == sha256)
     return next((reign.elo for reign in reigns if reign.elo is not None), None)
+
+
+def _matches_word(net: IndexedNet, word: str) -> bool:
+    if word in {net.game, net.role, f"v{net.version}"}:
+        return True
+    if len(word) >= SEARCH_DIGITS_MIN and net.sha256.startswith(word):
+        return True
+    return word in normalize_keyword(f"{net.name} {net.note}")
 
 
 def _list_ladder_rows(learner: Learner) -> list[EloRow]:

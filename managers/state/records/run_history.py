@@ -12,7 +12,7 @@ from pydantic import Field
 from managers.state.field_bounds import COUNT_MAX
 from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import AgentRating, TrainingOutcome, TrainingTask
+from managers.state.records.tasks import AgentRating, Loss, TrainingOutcome, TrainingTask
 
 RUNS_MAX = 256
 RECENT_RUNS = 16  # this many latest runs are never thinned out, because their gauntlets may be pending
@@ -21,9 +21,6 @@ SAMPLES_MAX = 1024  # most loss samples of all runs together
 # A landmark (a run that is rated, or changes the size or a hyperparameter) is this many times as costly to drop.
 LANDMARK_WEIGHT = 8
 LOSSES = ("total", "policy", "value")
-LOSS_MAX = 1e6
-
-Loss = Annotated[float, Field(ge=-LOSS_MAX, le=LOSS_MAX)]
 
 
 class LossSample(StateRecord):

@@ -29,6 +29,9 @@ NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net
 WORLD_SIZE_MAX = 1024  # machines in a group
 VARIANTS_MAX = 8  # most variants in one experiment
 TRIALS_MAX = 64
+TRIAL_POINTS_MAX = 16  # most points of a loss curve in the outcome of a trial
+LOSS_MAX = 1e6
+Loss = Annotated[float, Field(ge=-LOSS_MAX, le=LOSS_MAX)]
 CHILD_KINDS = frozenset({"helper", "rival"})
 Model = Annotated[str, Field(pattern="^(heuristic|random|[0-9a-f]{64})$")]
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -379,6 +382,20 @@ class CanaryOutcome(StateRecord):
     ratings: tuple[AgentRating, ...] = ()
 
 
+class TrialLossPoint(StateRecord):
+    """The training losses of one arm of a trial at one step."""
+
+    SINCE = 3
+
+    step: Annotated[int, Field(ge=0, lt=1 << 31)]
+    total: Loss
+    policy: Loss
+    value: Loss
+
+
+TrialCurve = Annotated[tuple[TrialLossPoint, ...], Field(max_length=TRIAL_POINTS_MAX)]
+
+
 class TrialOutcome(StateRecord):
     """For each variant: in how many blocks it won 0, 1, .. P games against the base."""
 
@@ -387,6 +404,8 @@ class TrialOutcome(StateRecord):
     kind: Literal["trial"] = "trial"
     counts: Annotated[tuple[Annotated[tuple[Count, ...], Field(max_length=5)], ...], Field(max_length=VARIANTS_MAX)]
     diverged: Annotated[tuple[Count, ...], Field(max_length=VARIANTS_MAX)] = ()  # numbers of variants, from 1
+    # One curve for each arm, the base first. Only the first trials of a training experiment have them.
+    curves: Annotated[tuple[TrialCurve, ...], Field(max_length=VARIANTS_MAX + 1)] = field_added_in_schema(3, ())
 
 
 JobOutcome = Annotated[

@@ -10,7 +10,7 @@ from managers.deciders.settings_changes import settings_patch_for_undo
 from managers.experiments import schemas
 from managers.experiments.arms import TESTABLE
 from managers.experiments.planner import plan_experiment
-from managers.experiments.report_builder import build_report
+from managers.experiments.report_builder import build_curves, build_report
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddNet, AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.records.experiments import Experiment, ExperimentStatus
@@ -44,6 +44,7 @@ class ExperimentsApi:
         return {
             "GET /experiments": self._list_experiments,
             "GET /experiments/{id}": self._show_experiment,
+            "GET /experiments/{id}/curves": self._show_curves,
             "POST /admin/experiments": self._start,
             "POST /admin/experiments/{id}/cancel": self._cancel,
             "POST /admin/experiments/{id}/adopt": self._adopt_variant,
@@ -60,6 +61,9 @@ class ExperimentsApi:
 
     async def _show_experiment(self, request: web.Request) -> web.Response:
         return json_response(await self._build_report(self._require_experiment(request)))
+
+    async def _show_curves(self, request: web.Request) -> web.Response:
+        return json_response(build_curves(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
         body = await parse_request_body(request, schemas.ExperimentRequest)

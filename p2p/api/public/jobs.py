@@ -16,7 +16,7 @@ from managers.report.node_status import JobActivity, build_eta_estimator
 from managers.state.commands import Cancel
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.run_history import LOSSES
-from managers.state.records.tasks import TrainingOutcome, TrainingTask
+from managers.state.records.tasks import TrainingOutcome, TrainingTask, TrialOutcome, TrialTask
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.nets import parse_model_param
 from p2p.api.query_forwarder import PeerQueryForwarder
@@ -25,7 +25,7 @@ from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.api.threads import build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError, parse_request_body
-from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_limit_param
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, parse_limit_param
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
@@ -55,17 +55,16 @@ def job_handlers(source: NodeFacade, peers: PeerQueryForwarder) -> Handlers:
 
     async def curve(request: web.Request) -> web.Response:
         job = require_job(source, request)
-        if not isinstance(job.task, TrainingTask):
-            raise RequestError(f"{job.id} is not a training job, so it has no loss curve", 404)
-
+        arm = _parse_arm(request, job)
         node = require_job_node(source, job)
         try:
             if peers.should_forward_to(request, node):
-                return json_response(await peers.fetch_record(node, f"/jobs/{job.id}/curve", LossCurveResponse))
+                path = f"/jobs/{job.id}/curve?arm={arm}" if arm else f"/jobs/{job.id}/curve"
+                return json_response(await peers.fetch_record(node, path, LossCurveResponse))
             activity = source.job_activity.get(job.id)
-            return await build_response_in_thread(partial(_read_loss_curve, source.folder, job, activity))
+            return await build_response_in_thread(partial(_read_loss_curve, source.folder, job, activity, arm))
         except RequestError:
-            if (replicated_curve := _read_curve_from_state(source, job)) is None:
+            if (replicated_curve := _read_curve_from_state(source, job, arm)) is None:
                 raise
             return json_response(replicated_curve)
 
@@ -94,6 +93,15 @@ async def _parse_job_filter(source: NodeFacade, request: web.Request) -> job_det
     kind = parse_choice_param(request, "kind", KINDS)
     net = await parse_model_param(source, request)
     return job_details.JobFilter(status, parse_game_param(request), kind, get_query_param(request, "node"), net)
+
+
+def _parse_arm(request: web.Request, job: Job) -> int:
+    """Return the requested arm of a trial, or 0 for a training run. Raises RequestError if the job trains no net."""
+    if isinstance(job.task, TrialTask) and job.task.runs:
+        return parse_int_param(request, "arm", 0, len(job.task.runs) - 1)
+    if not isinstance(job.task, TrainingTask):
+        raise RequestError(f"{job.id} is not a training job, so it has no loss curve", 404)
+    return 0
 
 
 def require_job(source: NodeFacade, request: web.Request) -> Job:
@@ -137,13 +145,14 @@ def _defer_job_response(source: NodeFacade, job: Job) -> Callable[[], JobRespons
     return lambda: JobResponse(**dict(job_details.build_job_detail(job, activity, context, entries)))
 
 
-def _read_loss_curve(folder: NodeFolder, job: Job, activity: JobActivity | None) -> LossCurveResponse:
+def _read_loss_curve(folder: NodeFolder, job: Job, activity: JobActivity | None, arm: int) -> LossCurveResponse:
     """Return the curve of a training run on this node.
 
     Raises RequestError if its files are gone, or it has no points yet.
     """
+    run_folder = folder.trial_run(job.id, arm) if isinstance(job.task, TrialTask) else folder.run(job.id)
     try:
-        points = read_loss_curve(folder.run(job.id), POINTS_MAX)
+        points = read_loss_curve(run_folder, POINTS_MAX)
     except StorageError:
         if activity is None:
             text = f"the files of {job.id} have been deleted, or the job has not run any training steps yet"
@@ -153,10 +162,17 @@ def _read_loss_curve(folder: NodeFolder, job: Job, activity: JobActivity | None)
         LossCurvePoint(step=point.step, at=point.at, loss=dict(point.loss), rows_per_s=point.rows_per_s)
         for point in points
     )
-    return LossCurveResponse(points=tuple(rows), steps=_count_total_steps(job, activity))
+    return LossCurveResponse(points=tuple(rows), steps=_count_total_steps(job, activity, arm))
 
 
-def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | None:
+def _read_curve_from_state(source: NodeFacade, job: Job, arm: int) -> LossCurveResponse | None:
+    if isinstance(job.outcome, TrialOutcome) and arm < len(job.outcome.curves):
+        points = (
+            LossCurvePoint(step=point.step, at=None, loss=point.model_dump(include=set(LOSSES)), rows_per_s=None)
+            for point in job.outcome.curves[arm]
+        )
+        return LossCurveResponse(points=tuple(points), steps=_count_total_steps(job, None, arm))
+
     run = next((run for run in source.state.learner(job.game).history if run.job == job.id and run.curve), None)
     if run is None:
         return None
@@ -166,8 +182,10 @@ def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | 
     return LossCurveResponse(points=tuple(rows), steps=run.steps)
 
 
-def _count_total_steps(job: Job, activity: JobActivity | None) -> int:
+def _count_total_steps(job: Job, activity: JobActivity | None, arm: int) -> int:
     """Return a run's total steps, from its outcome, else its latest report, else the limit in its task."""
+    if isinstance(job.task, TrialTask):
+        return job.task.runs[arm].steps
     if isinstance(job.outcome, TrainingOutcome):
         return job.outcome.steps
     reported_steps = None if activity is None else activity.report.get("steps")

@@ -11,10 +11,10 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
-from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, UnknownNetError, resolve_net
+from managers.promotion.net_resolver import DIGEST_PREFIX, AmbiguousNetError, NetT, UnknownNetError, resolve_net
 from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
 from managers.report.learning.lineage import trace_lineage
-from managers.report.learning.listings import list_model_rows
+from managers.report.learning.listings import MODELS_MAX, NetIndex, list_model_rows
 from managers.report.learning.records import GateReport, ModelRow, NetAncestor
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
@@ -25,7 +25,7 @@ from p2p.api.query_params import parse_game_param
 from p2p.api.schemas.responses import GauntletReportResponse, LineageResponse, ModelsResponse
 from p2p.api.threads import ResultCache, build_response_in_thread, run_in_thread
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.server.json_io import Handlers, get_query_param, json_response
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
 HOLDERS_MAX = 3  # most nodes that are queried for one result
@@ -51,9 +51,15 @@ def model_handlers(
 
     async def models(request: web.Request) -> web.Response:
         game = parse_game_param(request)
-        all_rows = await all_models()
-        rows = (row for row in all_rows if game in {None, row.game})
-        return await build_response_in_thread(lambda: ModelsResponse(models=tuple(rows)))
+        search_text = get_query_param(request, "search")
+        limit = parse_int_param(request, "limit", 1, MODELS_MAX, MODELS_MAX)
+        index = await cached_index()
+
+        def build_response() -> ModelsResponse:
+            nets = index.search(game, search_text)
+            return ModelsResponse(models=index.build_listing(nets, limit), total=len(nets))
+
+        return await build_response_in_thread(build_response)
 
     async def model(request: web.Request) -> web.Response:
         return json_response(await requested_model(request))
@@ -69,14 +75,15 @@ def model_handlers(
     async def requested_model(request: web.Request) -> ModelRow:
         net_reference = request.match_info["sha256"]
         if DIGEST_PREFIX.fullmatch(net_reference):
-            return resolve_model(await all_models(), net_reference)
+            index = await cached_index()
+            return await run_in_thread(lambda: index.build_row(resolve_model(index.nets, net_reference)))
         return await find_model(source, net_reference)
 
-    async def all_models() -> tuple[ModelRow, ...]:
+    async def cached_index() -> NetIndex:
         # Clients resolve names in this list, so a new name or champion must be in it at once.
         learners = source.state.learners.values()
         names = tuple((learner.champion, *(net.name for net in learner.nets.values())) for learner in learners)
-        return await cache.get_or_compute("models", partial(list_models, source), version=names)
+        return await cache.get_or_compute("models", partial(_build_index, source), version=names)
 
     return {
         "GET /models": models,
@@ -88,9 +95,16 @@ def model_handlers(
 
 def list_models(node: NodeFacade) -> tuple[ModelRow, ...]:
     """Return the nets of all games. Reads the disk."""
+    return list_model_rows(node.state, node.registry, _list_games(node))
+
+
+def _build_index(node: NodeFacade, game: str | None = None) -> NetIndex:
+    return NetIndex(node.state, node.registry, _list_games(node) if game is None else (game,))
+
+
+def _list_games(node: NodeFacade) -> tuple[str, ...]:
     state = node.state
-    games = tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
-    return list_model_rows(state, node.registry, games)
+    return tuple(dict.fromkeys((*list_cluster_games(state, node.settings), *state.learners)))
 
 
 class NetProvenanceLookup:
@@ -160,7 +174,7 @@ def explain_missing_gauntlet(row: ModelRow) -> str:
     return f"none of its gauntlets has ended with a verdict{reason}"
 
 
-def resolve_model(rows: Sequence[ModelRow], typed: str, preferred_games: Collection[str] = ()) -> ModelRow:
+def resolve_model(rows: Sequence[NetT], typed: str, preferred_games: Collection[str] = ()) -> NetT:
     """Find a net as `resolve_net` does, but raise RequestError on failure.
 
     The status is 409 for an ambiguous text, 404 for an unknown digest, and 400 for any other unknown text.
@@ -178,8 +192,9 @@ async def find_model(node: NodeFacade, typed: str, game: str | None = None) -> M
 
     This bypasses the cache of `GET /models`, because names and roles may just have changed.
     """
-    rows = [row for row in await run_in_thread(partial(list_models, node)) if game in {None, row.game}]
-    return await run_in_thread(partial(resolve_model, rows, typed, list_cluster_games(node.state, node.settings)))
+    index = await run_in_thread(partial(_build_index, node, game))
+    cluster_games = list_cluster_games(node.state, node.settings)
+    return await run_in_thread(lambda: index.build_row(resolve_model(index.nets, typed, cluster_games)))
 
 
 async def find_digest_prefix(node: NodeFacade, typed: str, game: str | None = None) -> str:

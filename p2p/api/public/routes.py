@@ -1,6 +1,6 @@
 """The routes for people, their scripts and the dashboard."""
 
-from managers.experiments.schemas import ExperimentList, ExperimentReport
+from managers.experiments.schemas import ExperimentCurves, ExperimentList, ExperimentReport
 from managers.rental.cost_report import CostReport
 from managers.report.diagnostics.advice_records import Advice
 from managers.report.learning.live_curves import LiveCurves
@@ -57,6 +57,16 @@ JOB_PARAMS = (
     ),
     LIMIT,
 )
+MODEL_PARAMS = (
+    *GAME,
+    QueryParam("search", "only nets that match all of these words in their name, note, game, version, role or digest"),
+    QueryParam(
+        "limit",
+        "how many of the latest nets, 1 to 5000 (the default); older champions and named nets are listed too",
+        number=True,
+    ),
+)
+ARM = QueryParam("arm", "for a trial of an experiment: 0 for the base (the default), or a variant", number=True)
 NODE_PARAMS = (
     QueryParam("limit", "maximum results, 1 to 1000, ordered by name; default: all", number=True),
     CURSOR,
@@ -165,8 +175,13 @@ PUBLIC_ROUTES = (
         responses.LogTailsResponse,
         queries=(QueryParam("previous", "1: only failed, lost and earlier attempts", number=True),),
     ),
-    get("/jobs/{id}/curve", "losses and speed of a training run, at most 500 points", responses.LossCurveResponse),
-    get("/models", "nets of all configurations", responses.ModelsResponse, queries=GAME),
+    get(
+        "/jobs/{id}/curve",
+        "losses and speed of a training run, at most 500 points",
+        responses.LossCurveResponse,
+        queries=(ARM,),
+    ),
+    get("/models", "nets of all configurations", responses.ModelsResponse, queries=MODEL_PARAMS),
     get("/models/{sha256}", "one net, by its digest, name, version or role", ModelRow),
     get(
         "/models/{sha256}/gate",
@@ -227,6 +242,7 @@ PUBLIC_ROUTES = (
     ),
     deny_guests(get("/experiments", "the experiments, newest first", ExperimentList)),
     deny_guests(get("/experiments/{id}", "an experiment's plan, progress, cost and verdict", ExperimentReport)),
+    deny_guests(get("/experiments/{id}/curves", "training losses of the base and the variants", ExperimentCurves)),
     get("/upgrade", "the cluster's state schema, and which members support the newest one", UpgradeStatus),
     get("/package/{digest}", "the source archive that rented machines install, by its SHA-256", None, EVERYBODY),
     deny_guests(

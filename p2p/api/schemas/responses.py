@@ -63,6 +63,7 @@ class ModelsResponse(StateRecord):
     """Nets of all configurations, the latest first."""
 
     models: tuple[ModelRow, ...]
+    total: int = 0  # matching nets, including those beyond the limit; nodes of 0.4.0 send none
 
 
 class NodesResponse(StateRecord):

@@ -31,6 +31,7 @@ GrowOption = Annotated[
 NetArgument = Annotated[
     str, typer.Argument(metavar="NET", help="A name, a digest, a version such as v3, champion, current or expert.")
 ]
+SearchOption = Annotated[str | None, typer.Option(help="List only nets with this name, note, version, role or digest.")]
 NameOption = Annotated[str | None, typer.Option(help="A unique name. Nets with a name are never deleted.")]
 NoteOption = Annotated[str | None, typer.Option(help="A note of up to 1,000 characters.")]
 
@@ -43,14 +44,16 @@ def list_models(
     url: UrlOption = None,
     data_dir: FolderOption = None,
     as_json: RawJsonOption = False,
+    search: SearchOption = None,
 ) -> None:
     """List the nets of all games: versions, roles, Elo; or grow the current net of a game."""
     if context.invoked_subcommand is not None:
-        if as_json or any(option is not None for option in (game, grow, url, data_dir)):
+        if as_json or any(option is not None for option in (game, grow, url, data_dir, search)):
             raise typer.BadParameter(f"put the options after `{context.invoked_subcommand}`")
         return
     from p2p.api.schemas.responses import ModelsResponse, QueuedJobResponse
     from p2p.cli.views.cluster_tables import models_table
+    from p2p.client.nets import build_models_path
     from ringrift_core.game.config_key import ConfigKey
 
     node = resolve_node_target(url, data_dir)
@@ -69,12 +72,14 @@ def list_models(
             typer.echo(f"{parse_response(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net")
         return
 
-    content = call_node(node, "/models")
+    content = call_node(node, build_models_path(game, search))
     if as_json:
         typer.echo(content)
-    else:
-        rows = parse_response(ModelsResponse, content).models
-        make_console().print(models_table(row for row in rows if game in {None, row.game}))
+        return
+    listing = parse_response(ModelsResponse, content)
+    make_console().print(models_table(listing.models))
+    if listing.total > len(listing.models):
+        typer.echo(f"Showing {len(listing.models):,} of {listing.total:,} nets. Use --game or --search for older ones.")
 
 
 @models.command()

@@ -85,7 +85,7 @@ def capture_dashboard_responses(recorder: ResponseRecorder, status: NodeStatus) 
     """Record all that the views show besides the status."""
     games = [game.game for game in status.games]
     recorder.fetch_and_store(Advice, "advice")
-    models = recorder.fetch_and_store(responses.ModelsResponse, "models")
+    models = recorder.fetch_and_store(responses.ModelsResponse, "models", f"?limit={ROWS_MAX}")
     jobs = recorder.fetch_and_store(responses.JobsResponse, "jobs", f"?limit={ROWS_MAX}")
     recorder.fetch_and_store(responses.NodesResponse, "nodes", f"?limit={ROWS_MAX}")
     recorder.fetch_and_store(responses.ClusterUsageResponse, "usage")

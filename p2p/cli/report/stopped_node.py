@@ -18,7 +18,7 @@ from managers.report.job_details import JobFilter, list_job_rows
 from managers.report.learning.champion_eta import EtaEstimator
 from managers.report.learning.gate_reports import gate_report_from_state
 from managers.report.learning.lineage import trace_lineage
-from managers.report.learning.listings import list_model_rows
+from managers.report.learning.listings import NetIndex
 from managers.report.learning.live_curves import build_live_curves
 from managers.report.learning.records import ModelRow
 from managers.report.learning.training_curves import build_learning_curves
@@ -30,6 +30,7 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.commands.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
+from p2p.cli.report.capture import ROWS_MAX
 from p2p.cli.shared_options import compile_kernels, now_s
 from p2p.membership.repair.quorum_recovery import lock_and_plan_recovery
 from p2p.membership.repair.stopped_node import read_node_facts
@@ -125,7 +126,8 @@ def load_offline_node(data_dir: Path) -> StoppedNodeResponder:
     compile_kernels()
     folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
-    models = list_model_rows(state, registry, tuple(game.game for game in status.games))
+    index = NetIndex(state, registry, (game.game for game in status.games))
+    models = index.build_listing(index.nets, ROWS_MAX)
     archive = GameArchive(folders, now_s)
     settings = resolve_settings(settings, state)
     ledger = None

@@ -181,6 +181,13 @@ def test_a_question_is_one_request_and_a_picture(command: list[str], path: str, 
             assert run(node, *command, "--json") == given.decode() + "\n"
 
 
+@pytest.mark.parametrize("flags", [[], ["--json"]])
+def test_the_node_filters_the_nets_before_it_limits_them(flags: list[str]):
+    with RecordedNode({"GET /models": MODELS}) as node:
+        run(node, "models", "--game", "hex8_2p", "--search", "low rate", *flags)
+        assert node.requests[-1].query == {"game": "hex8_2p", "search": "low rate"}
+
+
 def test_a_status_says_what_the_node_is_in_its_cluster():
     place = {"role": "follower", "leader_id": "gpu-1", "term": 3, "epoch": 7, "alive_peer_count": 2}
     with RecordedNode({"GET /status": {**json.loads(STATUS), **place}}) as node:

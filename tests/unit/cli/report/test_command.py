@@ -92,7 +92,7 @@ def test_nothing_is_written_if_the_node_ends_meanwhile(tmp_path: Path, monkeypat
     ask = prepared(FakeCluster(machines=1, now=1e9))
 
     def answer(_node: object, path: str) -> bytes:
-        if path == "/models":
+        if path.startswith("/models?"):
             raise NodeUnreachable("it has ended")
         return ask(path)
 

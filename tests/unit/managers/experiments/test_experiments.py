@@ -1,5 +1,7 @@
 """Experiments with the real planner, deciders and state, in virtual time."""
 
+import asyncio
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -11,8 +13,9 @@ from managers.deciders.scheduling.trial_scheduler import decide_experiments
 from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_events import derive_events
 from managers.experiments.planner import plan_experiment
-from managers.experiments.report_builder import build_report
+from managers.experiments.report_builder import build_curves, build_report
 from managers.experiments.schemas import AdoptRequest, ExperimentRequest
+from managers.jobs.outcome_parser import build_complete_command
 from managers.runtime.live_settings import resolve_settings
 from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
@@ -25,6 +28,7 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.setting_scopes import validate_cluster_values
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest
+from tests.support.nodes.fake_facade import FakeFacade, build_server_parts, run_with_client
 
 SETTINGS = validate_cluster_values({"games": (GAME,)})
 VARIANTS = [{"training.learning_rate": "0.003"}]
@@ -342,3 +346,29 @@ def test_the_end_is_one_event_and_a_verdict_is_also_a_notification(status, weigh
     sender = ClusterNotificationSender(node, None, None, None, str)
     texts = [notification.text for notification in sender._announce_verdicts()]
     assert texts == ([] if status == "cancelled" else [describe_event(event)])
+
+
+def test_the_loss_curves_of_the_first_trials_outlive_their_files(tmp_path):
+    lab = Lab(nodes=1, cores=5)
+    lab.start(share=1, seeds=5)
+    folders = [tmp_path / "base", tmp_path / "variant"]
+    for arm, folder in enumerate(folders):
+        losses = {"total": 3, "policy": 2 + arm, "value": 1, "learning_rate": 0.1}
+        folder.mkdir()
+        (folder / "train.jsonl").write_text("\n".join(json.dumps({"step": step, **losses}) for step in range(40)))
+    for job in lab.tick():
+        done = lab.completion(job).outcome.model_dump() | {"runs": folders}
+        assert asyncio.run(build_complete_command(job, done, schema=2)).outcome.curves == ()
+        lab.do(asyncio.run(build_complete_command(job, done)))
+    first_trial, *_, last_trial = lab.report().trials
+    assert last_trial.number == 5
+
+    async def use(client):
+        curves = build_curves(lab.state.experiments[1]).model_dump()["curves"]
+        assert [curve["trial"] for curve in curves] == [1, 1, 2, 2, 3, 3, 4, 4]
+        assert curves[1]["points"][-1] == {"step": 39, "total": 3, "policy": 3, "value": 1}
+        curve = await (await client.get(f"/jobs/{first_trial.job}/curve?arm=1")).json()
+        assert curve["points"][-1]["loss"]["policy"] == 3
+        assert (await client.get(f"/jobs/{first_trial.job}/curve?arm=2")).status == 400
+
+    run_with_client(build_server_parts(FakeFacade(lab, folder=tmp_path)), use)

@@ -185,7 +185,8 @@ def _run_experiment(cluster: StateBuilder, net: str) -> None:
     cluster.do(asked.StartExperiment(plan=PLAN.model_copy(update={"design": design, "arms": arms})))
     cluster.do(asked.ReportExperimentSlots(experiment=1, busy=1, slots=2))
     job = cluster.enqueue(TrialTask(**dict(design), experiment=1, number=1))
-    cluster.complete(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
+    curve = [{"step": 1, "total": 3, "policy": 2, "value": 1}]
+    cluster.complete(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1], curves=[curve]), took_s=5)
     cluster.do(asked.EndExperiment(experiment=1, status="failed", reason="it broke"))
     change = asked.ChangeSettings(expected=1, values={"seed": 3}, by="me", source="set")
     cluster.do(asked.AdoptVariant(experiment=1, variant=1, change=change))

@@ -27,7 +27,7 @@ ANYBODY = (
     ("POST", "/cluster/proof"),
 )
 VIEWERS = (
-    "/config/cluster", "/config/history", "/experiments", "/experiments/1",
+    "/config/cluster", "/config/history", "/experiments", "/experiments/1", "/experiments/1/curves",
     "/status", "/metrics", "/events", "/jobs", "/jobs/17", "/models", f"/models/{'a' * 64}", "/nodes", "/elo",
     "/openapi.json", "/advice", "/jobs/17/log", "/jobs/17/curve", "/games", "/games/live", "/games/live/1",
     "/curves/hex8_2p", "/curves/hex8_2p/csv", "/curves/hex8_2p/tensorboard",

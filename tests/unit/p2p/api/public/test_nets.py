@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from managers.state.commands import AddNet, LabelNet
 from managers.state.records.jobs import JobTable
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.registry.checkpoint_import import admit_net
@@ -141,5 +142,38 @@ def test_a_role_means_the_net_of_the_clusters_game_and_a_shared_version_is_a_con
         assert (await read(client, "/models/champion"))["sha256"] == digest(1)
         for typed, status in (("v1", 409), ("nobody", 400), ("ffffffff", 404)):
             await read(client, f"/models/{typed}", status)
+
+    run_with_client(build_server_parts(FakeFacade(loop)), use)
+
+
+def test_the_limit_of_the_list_hides_no_champion_or_named_net_and_old_nets_are_found(monkeypatch):
+    monkeypatch.setattr("p2p.api.public.nets.MODELS_MAX", 2)
+    loop = single_node()
+    for number in range(1, 8):
+        loop.advance(1)
+        if number <= 2:
+            loop.add_champion(digest(number))
+        else:
+            loop.do(AddNet(game=GAME, sha256=digest(number), size_bytes=1, version=10 * number, parent=None))
+    loop.do(LabelNet(game=GAME, sha256=digest(3), name="Low rate", note="from Monday"))
+    for number in (8, 9):
+        loop.advance(1)
+        loop.do(AddNet(game="square8_2p", sha256=digest(number), size_bytes=1, version=1, parent=None))
+    expected_nets = {
+        "": [9, 8, 3, 2, 1],
+        f"game={GAME}&limit=1": [7, 3, 2, 1],
+        "search=V40": [4],
+        "search=monday+low": [3],
+        f"search={digest(5)}": [5],
+        "search=nothing": [],
+    }
+
+    async def use(client: Client) -> None:
+        for query, numbers in expected_nets.items():
+            listing = await read(client, f"/models?{query}")
+            assert [row["sha256"] for row in listing["models"]] == list(map(digest, numbers)), query
+        assert (await read(client, "/models"))["total"] == 9
+        for reference in (digest(4), "v40"):
+            assert (await read(client, f"/models/{reference}"))["sha256"] == digest(4)
 
     run_with_client(build_server_parts(FakeFacade(loop)), use)
