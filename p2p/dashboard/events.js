@@ -1,9 +1,9 @@
-// What happened while I slept? Outcomes and troubles; steps on request. Alike events in a row are one line.
+// What happened while I slept? Outcomes and troubles; steps on request. Identical events in a row are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
-import { INCIDENT_TYPES } from './activity.js';
 import { Refused, ask, now, useAnswer, useEvents } from './node.js';
 import { Ago, Lead, Missing, Sign, html, useKept } from './parts.js';
 import { record } from './recorded.js';
+import { SearchBox, matchesQuery } from './search.js';
 import { capital, clock, count, listed, num } from './words.js';
 
 const PAGE = 1000;
@@ -11,6 +11,7 @@ const PAGES_MAX = 8; // nodes keep some thousand events
 const SHOWN = 200;
 const COUNTED = [
   ['MODEL_PROMOTED', 'new champion'],
+  ['EXPERIMENT_ENDED', 'experiment that ended', 'experiments that ended'],
   ['MODEL_ROLLED_BACK', 'rollback'],
   ['MODEL_PROMOTION_FAILED', 'candidate that did not pass', 'candidates that did not pass'],
 ];
@@ -56,22 +57,22 @@ function useHistory(weights) {
   return { rows, error, again: () => again(turn + 1) };
 }
 
-/** Events in a row that differ only in numbers become one, with their number. */
-function grouped(rows) {
-  const found = [];
-  const keyOf = (row) =>
-    `${row.type} ${row.payload?.config_key ?? ''} ${(row.text ?? '').replace(/[0-9a-f]{8,}|[\d.,]+/g, '#')}`;
+/** Consecutive events with the same text become one line, which has the time of the latest. */
+function mergeRepeats(rows) {
+  const lines = [];
   for (const row of rows) {
-    const last = found.at(-1);
-    if (last && !row.gap && !INCIDENT_TYPES.includes(row.type) && keyOf(last.row) === keyOf(row)) last.times += 1;
-    else found.push({ row, times: 1 });
+    const previous = lines.at(-1)?.row;
+    const isRepeat = row.text && previous?.text === row.text && previous.type === row.type;
+    const earlierTimes = isRepeat ? lines.pop().times : 0;
+    lines.push({ row, times: earlierTimes + 1 });
   }
-  return found;
+  return lines;
 }
 
 /** The view that has more about an event. */
 function placeOf({ type, payload }) {
   if (type === 'SETTINGS_CHANGED') return record ? null : 'settings/history';
+  if (type === 'EXPERIMENT_ENDED') return record ? null : `experiments/${payload.experiment_id}`;
   if (payload.work_id ?? payload.job_id) return `jobs/${payload.work_id ?? payload.job_id}`;
   if (payload.model_sha256 ?? payload.to_sha256) return `models/${payload.model_sha256 ?? payload.to_sha256}`;
   if (payload.node_id) return `machines/${payload.node_id}`;
@@ -80,7 +81,7 @@ function placeOf({ type, payload }) {
 
 /** A text with the version of each net before its digest, as in the other views. */
 const named = (text, versions) =>
-  text.replace(/\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `v${versions.get(digest)} (${digest})` : digest));
+  text.replace(/(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `v${versions.get(digest)} (${digest})` : digest));
 
 function Row({ row, times, versions }) {
   if (row.gap) return html`<tr class="group"><td colspan="3">Events before <${Ago} at=${row.timestamp}
@@ -90,7 +91,8 @@ function Row({ row, times, versions }) {
   return html`<tr>
     <td class="s nw time"><time
       datetime=${new Date(row.timestamp * 1000).toISOString()}>${clock(row.timestamp)}</time></td>
-    <td class="level"><${Sign} level=${{ trouble: 'warn', outcome: 'outcome' }[row.weight] ?? 'step'} /></td>
+    <td class="level"><${Sign} level=${{ trouble: 'warn', outcome: 'outcome' }[row.weight] ?? 'step'}
+      label=${row.weight === 'trouble' ? 'Problem' : null} /></td>
     <td class="wy">${place ? html`<a href="#${place}">${text}</a>` : text}${times > 1 && html` <span
       class="t f">${num(times)} times</span>`}</td>
   </tr>`;
@@ -118,9 +120,9 @@ export function Events() {
     'problem')] : [])];
   const start = Math.max(since, history.rows.find((row) => !row.gap)?.timestamp ?? 0);
   const wanted = text.trim().toLowerCase();
-  const found = history.rows.filter((it) => !wanted || it.gap
-    || `${it.text} ${it.type} ${Object.values(it.payload).join(' ')}`.toLowerCase().includes(wanted));
-  const lines = grouped(found).reverse();
+  const isWanted = ({ row }) => row.gap || matchesQuery(wanted, row.text, row.type, ...Object.values(row.payload));
+  const lines = mergeRepeats(history.rows).filter(isWanted).reverse();
+  if (parts.length === 0 && fresh.length > 0) parts.push(count(fresh.length, 'event'));
   return html`
     <${Lead} text=${history.rows.length === 0 ? 'No results yet.'
       : parts.length > 0 ? `Since ${clock(start)}: ${listed(parts)}.` : `Nothing new since ${clock(start)}.`}
@@ -128,8 +130,7 @@ export function Events() {
     <div class="head"><div class="acts">
       <button class="b" aria-pressed=${withSteps}
         onClick=${() => setWithSteps(!withSteps)}>Show all steps</button></div>
-      <input type="search" aria-label="Find an event" placeholder="Board, machine, word" value=${text}
-        onInput=${(event) => setText(event.target.value)} /></div>
+      <${SearchBox} label="Find an event" placeholder="Board, machine, word" query=${text} onChange=${setText} /></div>
     ${lines.length > 0
       ? html`<section
       class="panel rows events"><table><tbody>${lines.slice(0, limit).map(({ row, times }) => html`<${Row}

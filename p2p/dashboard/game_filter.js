@@ -3,7 +3,7 @@ import { useState } from './vendor/hooks.mjs';
 import { useAnswer } from './node.js';
 import { html } from './parts.js';
 import { record } from './recorded.js';
-import { netName } from './words.js';
+import { modelName, netName } from './words.js';
 
 const OF_NET = [['won', 'won by this net'], ['lost', 'lost by this net']];
 const REASONS = [['ring', 'won by eliminating rings'], ['territory', 'won by territory'], ['other', 'ended another way']];
@@ -22,9 +22,9 @@ export const queryOf = ({ length, surprise, ...named }) =>
 
 export function Filter({ filter, games, onChange }) {
   const [isOpen, setOpen] = useState(Boolean(filter.model));
-  const models = useAnswer(isOpen && !record ? 'models' : null, 60).data?.models ?? [];
+  const models = useAnswer(isOpen && !record ? `models?game=${filter.game ?? ''}` : null, 60).data?.models ?? [];
   const nets = models.filter((it) => !filter.game || it.game === filter.game)
-    .map((it) => [it.sha256, `${it.game} ${netName(it)}`]);
+    .map((it) => [it.sha256, `${it.game} ${modelName(it)}`]);
   if (filter.model && !nets.some(([digest]) => digest === filter.model)) nets.push([filter.model, netName({ sha256: filter.model })]);
   const change = (name, value) => {
     const next = { ...filter, [name]: value };

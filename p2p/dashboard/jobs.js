@@ -5,12 +5,14 @@ import { Act } from './dialog.js';
 import { GauntletGames } from './links.js';
 import { Refused, ask, useAnswer } from './node.js';
 import { Ago, Bar, Head, Lead, Missing, html, useCalm } from './parts.js';
+import { SearchBox, matchesQuery } from './search.js';
 import { capital, clock, count, isKnown, listed, netName, num, percent, span } from './words.js';
 
 const LOG_MS = 2000;
 const LINES_MAX = 2000; // of a log that are kept
 const ENDED = 10;
-const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary', 'rating', 'helper', 'rival'];
+const SEARCHED = 1000; // a search covers this many of the latest finished jobs
+const KINDS = ['selfplay', 'training', 'gauntlet', 'part', 'canary', 'rating', 'helper', 'rival', 'trial'];
 
 const HALT = {
   title: 'Halt all jobs',
@@ -226,16 +228,20 @@ export function Jobs({ place, status }) {
   const id = isOn ? undefined : place[1];
   const [asked, setAsked] = useState({ kind: '', game: '', node: (isOn && place[2]) || '' });
   const filters = Object.entries(asked).filter(([, value]) => value);
-  const fits = (job) => filters.every(([name, value]) => job[name] === value);
+  const [query, setQuery] = useState('');
+  const fits = (job) => filters.every(([name, value]) => job[name] === value)
+    && matchesQuery(query, job.id, titleOf(job), job.node, job.status, job.reason);
+  const endedLimit = query ? SEARCHED : ENDED;
   const active = useAnswer('jobs?status=active&limit=1000');
-  const ended = useAnswer(`jobs?${new URLSearchParams([['status', 'ended'], ['limit', ENDED], ...filters])}`, 15);
+  const ended = useAnswer(`jobs?${new URLSearchParams([['status', 'ended'], ['limit', endedLimit], ...filters])}`, 15);
+  const endedJobs = (ended.data?.jobs ?? []).filter(fits);
   const jobs = active.data?.jobs ?? [];
   const running = jobs.filter((it) => !isWaiting(it));
   const [waiting, calm] = useCalm(jobs.filter((it) => isWaiting(it) && fits(it)), (it) => it.id);
   if (!active.data) return html`<h1 class="vh">Jobs</h1><${Missing} what="the jobs" answer=${active} />`;
   const boards = status.data?.games ?? [];
   const shown = running.filter(fits);
-  const isGrouped = (job) => job.kind === 'selfplay' && !asked.kind && !asked.node;
+  const isGrouped = (job) => job.kind === 'selfplay' && !asked.kind && !asked.node && !query;
   const waits = status.data?.waits ?? [];
   const isFor = (wait, job) => wait.game === job.game && wait.what.includes(job.kind);
   const reasons = waits.filter((it) => !jobs.some((job) => isFor(it, job) && job.kind !== 'selfplay')
@@ -255,6 +261,7 @@ export function Jobs({ place, status }) {
           ${choice('kind', 'Kind of job', 'All kinds', KINDS)}
           ${boards.length > 1 && choice('game', 'Board', 'All boards', boards.map((it) => it.game))}
           ${choice('node', 'Machine', 'All machines', nodes.sort())}
+          <${SearchBox} label="Find a job" placeholder="Job, status, reason" query=${query} onChange=${setQuery} />
         </div>
         <${Head} title="Running">${!status.data?.halt && html`<${Act} kind="q" request=${HALT} />`}<//>
         <${Rows}>
@@ -269,7 +276,7 @@ export function Jobs({ place, status }) {
         ${reasons.length > 0 && html`<${Head} title="Not queued, and why" /><${Rows}>${reasons.map((it) => html`<tr
           key=${it.game + it.what}><td><b>${it.what} ${it.game}</b></td><td class="wy s">${capital(it.why)}</td><td
           class="hid"></td></tr>`)}<//>`}
-        ${ended.data?.jobs.length > 0 && html`<${Head} title="Recently finished" /><${Rows}>${ended.data.jobs.map((job) =>
+        ${endedJobs.length > 0 && html`<${Head} title="Recently finished" /><${Rows}>${endedJobs.map((job) =>
           row(job, capital(job.reason || job.status)))}<//>`}
       </div>
       ${id && html`<${Detail} key=${id} id=${id} />`}

@@ -3,6 +3,7 @@ import { render } from './vendor/preact.mjs';
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from './vendor/hooks.mjs';
 import { Seats } from './board.js';
 import { Dialog, Resume, confirm, hasSignedIn, signIn, signOut } from './dialog.js';
+import { Navigation } from './navigation.js';
 import { freshness, listen, now, useAnswer, useEvents } from './node.js';
 import { Overview } from './overview.js';
 import { Sign, html, useKept, useSeconds } from './parts.js';
@@ -203,14 +204,7 @@ function Page() {
           <path d="M11 1.5 19.2 6.2v9.6L11 20.5l-8.2-4.7V6.2z" class="edge" /><ellipse cx="11" cy="11" rx="5" ry="3.4"
             class="ring" />
         </svg>RingRift</a>
-      ${mayLook &&
-      html`<nav aria-label="Views"><ul>
-        ${NAMES.map(
-          (name) => html`<li key=${name}><a href="#${name}" aria-current=${name === place[0] ? 'page' : undefined}>
-            <svg width="21" height="21" viewBox="0 0 21 21" aria-hidden="true"><path d=${VIEWS[name].sign}
-              /></svg>${VIEWS[name].name}</a></li>`,
-        )}
-      </ul></nav>`}
+      ${mayLook && html`<${Navigation} views=${VIEWS} current=${place[0]} />`}
       <div class="live">
         ${mayLook && html`<${Freshness} node=${status.data?.node_id} isFailing=${status.error?.status >= 500} />`}
         <button class="b q" aria-label=${isDark ? 'Light' : 'Dark'} title=${isDark ? 'Light' : 'Dark'}

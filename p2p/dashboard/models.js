@@ -10,12 +10,14 @@ import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
 import { stateAt } from './record.js';
 import { record } from './recorded.js';
+import { SearchBox, matchesQuery } from './search.js';
 import { againstBundled, capital, clock, digits, elo, isKnown, modelName, netName, netRating, num, percent, plural,
   span } from './words.js';
 
 const SHOWN = 12;
 const AWAITED_SHOWN = 3; // machines without the champion that are named
 const PARENTS = 3;
+const DIGEST = /^[0-9a-f]{8,64}$/;
 const OPPONENTS = { heuristic: 'the heuristic', random: 'the random player', champion: 'the champion' };
 const STANDINGS = { champion: 'champion', previous: 'previous champion', blocked: 'rolled back',
   current: 'used for selfplay', candidate: 'candidate' };
@@ -124,11 +126,21 @@ const machines = (number) => (isKnown(number) ? `${num(number)} ${plural(number,
 const distinctName = (net, nets) => (!net.name && isKnown(net.version) && nets.some((other) => other !== net
   && !other.name && other.version === net.version) ? `${netName(net)} (${net.sha256.slice(0, 6)})` : modelName(net));
 
-function Versions({ nets, champion, shown, distribution, pace, upload }) {
+function Versions({ nets, champion, shown, distribution, pace, upload, isPartial }) {
   const [limit, setLimit] = useState(SHOWN);
-  const rows = nets.filter((net, index) => index < limit || net.name || net.role === 'champion');
+  const [query, setQuery] = useState('');
+  // The list of all games may lack this game's older nets. They are requested when someone looks for them.
+  const needsOlder = isPartial && nets.length > 0 && (query !== '' || limit > SHOWN);
+  const older = useAnswer(needsOlder ? `models?${new URLSearchParams({ game: nets[0].game, search: query })}` : null, 60);
+  const listedMatches = nets.filter((net) =>
+    matchesQuery(query, net.name, net.note, netName(net), standing(net), net.sha256));
+  const byDigest = new Map([...(older.data?.models ?? []), ...listedMatches].map((net) => [net.sha256, net]));
+  const matches = [...byDigest.values()].sort((a, b) => b.at - a.at);
+  const rows = matches.filter((net, index) => index < limit || net.name || net.role === 'champion');
+  const hasMore = rows.length < matches.length || (isPartial && !needsOlder);
   if (nets.length === 0) return html`<div class="acts lower">${upload}</div>`;
-  return html`<${Head} title="Nets">${upload}<//>
+  return html`<${Head} title="Nets">${upload}
+      <${SearchBox} label="Find a net" placeholder="Name, version, digest" query=${query} onChange=${setQuery} /><//>
     ${pace && html`<p class="s pace">${pace}</p>`}
     <section class="panel rows"><table>
       <thead><tr><th>Net</th><th class="hid">Digest</th><th class="r">Wins vs bundled net</th><th
@@ -147,9 +159,10 @@ function Versions({ nets, champion, shown, distribution, pace, upload }) {
           <td class="r act">${champion && net.reigns?.length > 0 && net.role !== 'champion' && net.role !== 'blocked'
             && html`<${Act} kind="q" label="Roll back to ${netName(net)}" request=${rollbackOf(net, champion)}
             />`}</td></tr>`)}
+        ${rows.length === 0 && html`<tr><td colspan="7" class="f">No matching nets.</td></tr>`}
       </tbody>
     </table></section>
-    ${rows.length < nets.length && html`<button class="b q" onClick=${() => setLimit(limit * 4)}>Show older nets</button>`}`;
+    ${hasMore && html`<button class="b q" onClick=${() => setLimit(limit * 4)}>Show older nets</button>`}`;
 }
 
 /** On which machines a champion is not installed yet, and why; empty if there are none. */
@@ -191,7 +204,11 @@ export function Models({ place, status, session, say }) {
   const answer = useAnswer('models', 20);
   const [uploaded, setUploaded] = useState(null); // shown until the list has it
   const listed = answer.data?.models ?? [];
-  const all = !uploaded || listed.some((model) => model.sha256 === uploaded.sha256) ? listed : [uploaded, ...listed];
+  const isPartial = !record && answer.data?.total > listed.length;
+  const isUnlisted = answer.data && DIGEST.test(place[1]) && !listed.some((model) => model.sha256.startsWith(place[1]));
+  const lookup = useAnswer(isUnlisted ? `models/${place[1]}` : null, 20);
+  const extra = lookup.data ?? uploaded;
+  const all = !extra || listed.some((model) => model.sha256 === extra.sha256) ? listed : [extra, ...listed];
   const games = status.data?.games ?? [];
   const asked = place[1] ?? games.find((it) => it.champion)?.game ?? games[0]?.game;
   const named = all.find((it) => it.sha256.startsWith(asked));
@@ -202,6 +219,7 @@ export function Models({ place, status, session, say }) {
   const net = named ?? champion;
   const gate = useAnswer(net ? `models/${net.sha256}/gate` : null, 300);
   if (!answer.data) return html`<h1 class="vh">Models</h1><${Missing} what="the nets" answer=${answer} />`;
+  if (isUnlisted && !named) return html`<h1 class="vh">Models</h1><${Missing} what="this net" answer=${lookup} />`;
   const gameKeys = [...new Set([...games, ...all].map((row) => row.game))];
   const showsCurves = place[2] === 'curves';
   const tab = (href, text, isCurrent) => html`<a key=${text} href="#models/${href}"
@@ -225,7 +243,7 @@ export function Models({ place, status, session, say }) {
       ${thresholds.length > 0 && html`<${Head} title="Gauntlet" /><section
         class="panel rows"><table><tbody>${thresholds.map(([who, share]) => html`<tr><td><b>${who}</b></td><td
         class="s">must win more than ${percent(share)} of its games</td></tr>`)}</tbody></table></section>`}
-      <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} upload=${upload} />`;
+      <${Versions} nets=${nets} shown=${{}} distribution=${{}} pace=${pace} upload=${upload} isPartial=${isPartial} />`;
   }
   const byDigest = new Map(nets.map((it) => [it.sha256, it]));
   const rows = allMatchups(gate.data);
@@ -262,5 +280,5 @@ export function Models({ place, status, session, say }) {
       ${!record && html`<a class="b" href="#games/net/${net.sha256}">Games of this net</a>`}
     </div></div><${Lineage} key=${net.sha256} net=${net} /></div>
     <${Versions} nets=${nets} champion=${champion} shown=${net} distribution=${distribution} pace=${pace}
-      upload=${upload} />`;
+      upload=${upload} isPartial=${isPartial} />`;
 }

@@ -5,7 +5,20 @@ import htm from './vendor/htm.mjs';
 import { record } from './recorded.js';
 import { ago, exact } from './words.js';
 
-export const html = htm.bind(h);
+const CODE_SPAN = /`([^`\n]+)`/;
+const VERBATIM_TAGS = new Set(['pre', 'code', 'textarea', 'option', 'text', 'title']);
+
+/** Nodes put commands and settings in backticks. Every view shows those parts as code. */
+function renderCodeSpans(child) {
+  if (Array.isArray(child)) return child.map(renderCodeSpans);
+  if (typeof child !== 'string' || !CODE_SPAN.test(child)) return child;
+  return h('span', null, child.split(CODE_SPAN).map((part, index) => (index % 2 ? h('code', { class: 'mono' }, part) : part)));
+}
+
+export const html = htm.bind((tag, props, ...children) => {
+  const isProse = typeof tag === 'string' && !VERBATIM_TAGS.has(tag);
+  return h(tag, props, ...(isProse ? renderCodeSpans(children) : children));
+});
 
 const SIGNS = {
   bad: ['Stalled', 'M5 1h6l4 4v6l-4 4H5l-4-4V5z', 'M8 4.2v4.6M8 11v1'],
@@ -15,9 +28,9 @@ const SIGNS = {
 };
 
 /** Sign of a level: always with a name, never colour alone. */
-export function Sign({ level }) {
+export function Sign({ level, label = null }) {
   const [name, shape, mark] = SIGNS[level] ?? SIGNS.step;
-  return html`<svg class="sign ${level}" width="16" height="16" viewBox="0 0 16 16" role="img" aria-label=${name}>
+  return html`<svg class="sign ${level}" width="16" height="16" viewBox="0 0 16 16" role="img" aria-label=${label ?? name}>
     <path d=${shape} class="shape" />${mark && html`<path d=${mark} class="mark" />`}
   </svg>`;
 }

@@ -3,7 +3,8 @@ import { useState } from './vendor/hooks.mjs';
 import { Act } from './dialog.js';
 import { useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, html } from './parts.js';
-import { capital, count, listed } from './words.js';
+import { SearchBox, matchesQuery } from './search.js';
+import { capital, count, listed, plural } from './words.js';
 
 const GAMES = ['square8', 'hex8', 'square19', 'hexagonal'].flatMap((board) => [2, 3, 4].map((n) => `${board}_${n}p`));
 const GAME_ACTIONS = {
@@ -11,13 +12,14 @@ const GAME_ACTIONS = {
   resume: ['resumed', 'Selfplay and training continue where they stopped.'],
   remove: ['removed', 'The game is no longer trained or listed. Its champion and data are kept, so you can add it again.'],
 };
+const PHONE_GAMES_MAX = 3; // a longer list of games starts folded on a phone
 const AUTHORSHIP = { seed: 'Initial settings from', restart: 'Restart of', set: 'Changed by', undo: 'Changed by' };
 
 /** A value as it is written in a settings file. */
 const formatValue = (value) => (Array.isArray(value) ? `[${value.join(', ')}]` : String(value));
 
-/** Text from the node, with its `quoted` parts as code. */
-const withCode = (text) => text.split('`').map((part, index) => (index % 2 ? html`<code class="mono">${part}</code>` : part));
+/** A phone shows only the titles of the sections, until one is opened or the list is filtered. */
+const isPhone = () => matchMedia('(max-width: 760px)').matches;
 
 const getSection = (key) => (key.includes('.') ? key.split('.')[0] : 'general');
 
@@ -37,7 +39,7 @@ function buildEditRequest(setting) {
   const { key } = setting;
   const [options, value] = [listOptions(setting), formatValue(setting.value)];
   return {
-    title: `Edit ${key}`, verb: 'Save setting', text: withCode(`${capital(setting.meaning)}.`), path: 'admin/config',
+    title: `Edit ${key}`, verb: 'Save setting', text: `${capital(setting.meaning)}.`, path: 'admin/config',
     after: `${key} was saved.`,
     fields: html`<label>Value${options ? html`<${Select} name="value" options=${options} initial=${value} />`
         : html`<input name="value" defaultValue=${value} required autocomplete="off" autocapitalize="off"
@@ -53,7 +55,7 @@ function SettingRow({ setting, button }) {
   const reset = { title: `Reset ${key}`, verb: 'Reset setting', path: 'admin/config', body: { unset: [key] },
     text: `The cluster will use the default, ${formatValue(setting.default)}.`, after: `${key} was reset.` };
   return html`<tr>
-    <td class="wy"><b>${key}</b><p class="s">${withCode(capital(setting.meaning))}</p></td>
+    <td class="wy"><b>${key}</b><p class="s">${capital(setting.meaning)}</p></td>
     <td class="value"><span class=${isSet ? 'accent' : ''}>${formatValue(setting.value)}</span>
       <p class="t f">${isSet ? `Default: ${formatValue(setting.default)}` : 'Default'}</p>
       ${isSet && setting.source !== 'set' && html`<p class="t f">Source: ${setting.source}</p>`}</td>
@@ -61,23 +63,34 @@ function SettingRow({ setting, button }) {
   </tr>`;
 }
 
+/** A panel that can be folded. It stays as the user leaves it, until its key changes. */
+function Section({ title, note, startsOpen, children }) {
+  const [isOpen] = useState(startsOpen);
+  return html`<details class="panel rows settings" open=${isOpen}>
+    <summary><h3>${title}</h3><span class="t f">${note}</span></summary>${children}</details>`;
+}
+
+function SettingSection({ name, settings, startsOpen, button }) {
+  const customized = settings.filter((setting) => setting.is_set).length;
+  const note = customized ? `${customized} of ${settings.length} customized` : `${settings.length} ${plural(settings.length, 'setting')}`;
+  return html`<${Section} title=${capital(name.replaceAll('_', ' '))} note=${note} startsOpen=${startsOpen}>
+    <table><tbody>${settings.map((setting) =>
+      html`<${SettingRow} key=${setting.key} setting=${setting} button=${button} />`)}</tbody></table><//>`;
+}
+
 function SettingList({ settings, button }) {
   const [query, setQuery] = useState('');
   const [hidesDefaults, setHidesDefaults] = useState(false);
-  const words = query.toLowerCase().split(/\s+/);
+  const isFiltered = hidesDefaults || query.trim() !== '';
   const matches = settings.filter((setting) => (setting.is_set || !hidesDefaults)
-    && words.every((word) => `${setting.key} ${setting.meaning}`.toLowerCase().includes(word)));
-  const sections = [...new Set(matches.map(({ key }) => getSection(key)))];
+    && matchesQuery(query, setting.key, setting.meaning));
+  const sections = [...Map.groupBy(matches, ({ key }) => getSection(key))];
   return html`
     <${Head} title="Cluster settings">
       <button class="b" aria-pressed=${hidesDefaults} onClick=${() => setHidesDefaults(!hidesDefaults)}>Hide defaults</button>
-      <input type="search" aria-label="Find a setting" placeholder="Name or description" value=${query}
-        onInput=${(event) => setQuery(event.target.value)} /><//>
-    <div class="stack">${sections.map((section) => html`<section key=${section} class="panel rows settings">
-      <h3 class="t f">${capital(section)}</h3>
-      <table><tbody>${matches.filter(({ key }) => getSection(key) === section).map((setting) =>
-        html`<${SettingRow} key=${setting.key} setting=${setting} button=${button} />`)}</tbody></table>
-    </section>`)}</div>
+      <${SearchBox} label="Find a setting" placeholder="Name or description" query=${query} onChange=${setQuery} /><//>
+    <div class="stack sections">${sections.map(([name, rows]) => html`<${SettingSection} key="${name} ${isFiltered}"
+      name=${name} settings=${rows} startsOpen=${isFiltered || !isPhone()} button=${button} />`)}</div>
     <p class="wait f">${matches.length === 0 && 'No matching settings. '}Cores, folders, addresses and rented machines are
       ${' '}configured on each node, in its settings file or flags.</p>`;
 }
@@ -93,13 +106,16 @@ function GameList({ games, paused, button }) {
   const add = { title: 'Add game', text: 'The new game shares the machines with the others.', path,
     fields: html`<label>Game<${Select} name="game" options=${available} /></label>`,
     readFields: (form) => ({ action: 'add', game: form.get('game') }), after: 'The game was added.' };
+  const pausedCount = games.filter((game) => paused.includes(game)).length;
   return html`
     <${Head} title="Games">${available.length > 0 && button('Add game', add)}<//>
-    <ul class="four trained">${games.map((game) => html`<li key=${game} class="panel pad">
-      <div><h3>${game}</h3><p class="s">${paused.includes(game) ? 'Paused' : 'Active'}</p></div>
-      ${games.length > 1 && gameButton('remove', game, 'q')}
-      ${gameButton(paused.includes(game) ? 'resume' : 'pause', game)}
-    </li>`)}</ul>`;
+    <${Section} title=${capital(count(games.length, 'game'))} note=${pausedCount > 0 && `${pausedCount} paused`}
+      startsOpen=${games.length <= PHONE_GAMES_MAX || !isPhone()}>
+      <ul class="four trained">${games.map((game) => html`<li key=${game}>
+        <div><b>${game}</b><p class="s">${paused.includes(game) ? 'Paused' : 'Active'}</p></div>
+        ${games.length > 1 && gameButton('remove', game, 'q')}
+        ${gameButton(paused.includes(game) ? 'resume' : 'pause', game)}
+      </li>`)}</ul><//>`;
 }
 
 function RevisionRow({ entry, button }) {
@@ -119,12 +135,17 @@ function RevisionRow({ entry, button }) {
 }
 
 function History({ history, button }) {
+  const [query, setQuery] = useState('');
   if (!history.data) return html`<${Missing} what="the history" answer=${history} />`;
   const { revisions } = history.data;
   if (revisions.length === 0) return html`<p class="wait f">No changes have been recorded yet.</p>`;
-  return html`<${Head} title="History" note="Newest first" />
-    <section class="panel rows settings"><table><tbody>${revisions.map((entry) =>
-      html`<${RevisionRow} key=${entry.revision} entry=${entry} button=${button} />`)}</tbody></table></section>`;
+  const matches = revisions.filter(({ by, reason, changes }) =>
+    matchesQuery(query, by, reason, ...changes.flatMap(({ key, before, after }) => [key, before, after])));
+  return html`<${Head} title="History" note="Newest first">
+      <${SearchBox} label="Find a change" placeholder="Setting, value, reason" query=${query} onChange=${setQuery} /><//>
+    ${matches.length === 0 ? html`<p class="wait f">No matching changes.</p>`
+      : html`<section class="panel rows settings"><table><tbody>${matches.map((entry) =>
+        html`<${RevisionRow} key=${entry.revision} entry=${entry} button=${button} />`)}</tbody></table></section>`}`;
 }
 
 export function Settings({ place, session, status }) {
@@ -149,7 +170,7 @@ export function Settings({ place, session, status }) {
       second=${!writable ? `These are the settings of ${status.data?.node_id ?? 'this node'}. The leader uses its own.`
         : isAdmin ? 'Changes apply to all nodes without a restart.' : 'Sign in with the admin token to make changes.'} />
     ${!writable && html`<section class="panel pad banner lower" role="status">
-      <b>Settings cannot be changed here yet.</b> ${withCode(capital(reason))}</section>`}
+      <b>Settings cannot be changed here yet.</b> ${capital(reason)}</section>`}
     ${showsHistory ? html`<${History} history=${history} button=${button} />`
       : html`${writable && html`<${GameList} games=${values.games} paused=${values.paused_games} button=${button} />`}
           <${SettingList} settings=${settings} button=${button} />`}`;

@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 
 from p2p.cli.report.command import report
 from tests.browser.chromium import Page, chromium
+from tests.browser.fake_experiments import add_experiments
 from tests.browser.server import fake_server
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
@@ -32,7 +33,7 @@ PLY = """(() => {
 
 async def save(page: Page, name: str) -> None:
     """Write the picture of a view, once it is complete."""
-    await page.until("document.querySelector('.board') && !document.querySelector('[aria-busy]')")
+    await page.until("document.querySelector('.board, .experiment .line') && !document.querySelector('[aria-busy]')")
     found = await page.call("Page.captureScreenshot", format="webp", quality=QUALITY)
     content = base64.b64decode(found["data"])
     assert len(content) < BYTES_MAX, f"{name} has {len(content)} bytes"
@@ -40,7 +41,7 @@ async def save(page: Page, name: str) -> None:
 
 
 async def main(url: str) -> None:
-    """Write both pictures."""
+    """Write all pictures."""
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         page_file = Path(folder) / "run.html"
         await asyncio.to_thread(report, page_file, url)
@@ -52,6 +53,9 @@ async def main(url: str) -> None:
             await page.js(f"location.hash = '{place}'")
             await page.until("document.querySelector('.cand')")
             await save(page, "game")
+            add_experiments(prepared.cluster)
+            await page.open(f"{prepared.url}#experiments/4")
+            await save(page, "experiments")
             await page.look(*OVERVIEW_SIZE)
             await page.open(prepared.url)
             await save(page, "dashboard")

@@ -15,6 +15,14 @@ FOUND = """axe.run(document, { resultTypes: ['violations'], runOnly: RULES }).th
 COLOURS = "['color-contrast']"  # the theme changes nothing else
 
 
+async def check_accessibility(page: Page) -> None:
+    """Check the page as it is now. The test below reports it if axe-core is missing."""
+    if AXE.exists():
+        if not await page.js("'axe' in window"):
+            await page.js(AXE.read_text())
+        assert await page.js(FOUND.replace("RULES", "undefined")) == []
+
+
 def test_no_view_has_a_serious_barrier():
     if not AXE.exists():
         skip_missing("axe-core", NPM_TOOLS)

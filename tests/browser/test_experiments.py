@@ -79,6 +79,8 @@ def test_upload_experiment_verdict_adopt_and_undo(tmp_path):
         await asyncio.to_thread(wait_until, has_ended, limit_s=600, poll_s=1)
         await wait_for_text(page, "is better than the base")
         await wait_for_text(page, STRANGER.strip())
+        await go(page, "experiments/1")
+        await page.until("document.querySelectorAll('.experiment .line').length === 12")
         await check_layout(page)
         for action, rate in (("Adopt variant 1", 1e-5), ("Undo adoption", 0.5)):
             await open_dialog(page, action)

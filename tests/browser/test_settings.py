@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from p2p.api.schemas.cluster_settings import ClusterConfig, ConfigHistory
+from tests.browser.test_accessibility import check_accessibility
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
 from tests.support.nodes.process_cluster import ProcessCluster
 
@@ -103,6 +104,17 @@ async def add_and_pause_games(page, node):
     await check_layout(page)
 
 
+async def unfold_on_a_phone(page):
+    await go(page, "settings/history")
+    await page.press("/", *"paused_games")
+    await page.until("document.querySelectorAll('tbody tr').length === 1")
+    await page.look(390, 844)
+    await go(page, "settings")
+    assert await page.js("document.documentElement.scrollHeight") <= 2 * 844
+    await page.click("[...document.querySelectorAll('summary h3')].find(title => title.innerText === 'Training')")
+    await check_accessibility(page)
+
+
 async def edit_after_another_admin(page, node):
     await open_dialog(page, "Edit training.size")
     await post(page, "admin/config", {"set": {"training.size": "small"}})
@@ -117,6 +129,7 @@ def test_an_admin_changes_settings_and_a_viewer_only_reads_them(node):
         await open_with_token(page, node, ADMIN_TOKEN)
         await edit_reset_and_undo(page, node)
         await add_and_pause_games(page, node)
+        await unfold_on_a_phone(page)
         await edit_after_another_admin(page, node)
         created = await post(page, "admin/tokens", "{look: true}")
         await open_with_token(page, node, created["tokens"][0]["token"])
