@@ -84,11 +84,9 @@ def failure_streak(state: ClusterState, game: str, kind: str) -> FailureStreak:
     reason = ""
     cause = None
     counted_queued_at = math.inf
-    for job in reversed(state.jobs.finished.values()):
+    for job in state.jobs.finished_for_game(game, kind):
         if not count and state.now - (job.ended_at or 0.0) > PAUSE_MAX_S:
-            break  # the state keeps thousands of ended jobs, and several controllers come here on every pass
-        if job.game != game or job.kind != kind:
-            continue
+            break
         if job.status not in {JobStatus.FAILED, JobStatus.LOST}:
             if job.status is JobStatus.SUCCEEDED or _is_successful_selfplay(job):
                 break

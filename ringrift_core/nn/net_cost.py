@@ -41,6 +41,7 @@ def count_parameters(game: str, size: str, version: int = NET_VERSION) -> int:
     return sum(layer.parameter_count for layer in layer_shapes(game, size, version))
 
 
+@lru_cache
 def inference_multiplications(game: str, size: str) -> float:
     """Count the multiplications per position, to compare sizes and games. Hex cells count with nine taps too."""
     return float(sum(layer.inputs * layer.outputs * layer.times for layer in layer_shapes(game, size)))

@@ -110,8 +110,12 @@ def _present_size(learner: Learner) -> str | None:
 
 
 def _has_recently_failed_to_grow(state: ClusterState, game: str, size: str) -> bool:
-    failed_tasks = (job.task for job in state.jobs.recent_jobs(state.now - RETRY_S) if job.status is JobStatus.FAILED)
-    return any(task.kind == "training" and task.game == game and task.size == size for task in failed_tasks)
+    for job in state.jobs.finished_for_game(game, "training"):
+        if (job.ended_at or 0.0) < state.now - RETRY_S:
+            break
+        if job.status is JobStatus.FAILED and job.task.kind == "training" and job.task.size == size:
+            return True
+    return False
 
 
 def validate_larger_size(game: str, net: NetRecord, wanted: str) -> str:

@@ -214,8 +214,9 @@ class LearningLoopTuner:
 
     def _training_time_share(self, speed: TrainingAndSelfplayRates) -> float:
         """The share of the time that runs need to draw each new sample PASSES times."""
-        is_auto = self.settings.training.steps == self.settings.training.batch_size == "auto"
-        headroom = speed.gpu_headroom if is_auto else 1
+        training = self.settings.training
+        can_use_headroom = speed.gpu_headroom > 1 and training.steps == training.batch_size == "auto"
+        headroom = speed.gpu_headroom if can_use_headroom else 1
         return PASSES * speed.rows_per_s / speed.cost_growth / speed.samples_per_s / headroom
 
     def _samples_per_sim(self, sims: int) -> float:
@@ -288,9 +289,10 @@ def _choose_batch_size(samples: float, steps_max: float, trainers: int) -> int:
 
 def _recent_search_depths(state: ClusterState, game: str) -> Iterator[SelfplaySearchDepth]:
     """The searches of a configuration's selfplay by nets, the latest first."""
-    for job in chain(reversed(state.jobs.active.values()), reversed(state.jobs.finished.values())):
+    active_jobs = state.jobs.active_for_game(game, "selfplay")
+    for job in chain(reversed(active_jobs), state.jobs.finished_for_game(game, "selfplay")):
         task = job.task
-        if task.kind == "selfplay" and task.game == game and task.model not in NET_FREE_EVALUATORS:
+        if task.kind == "selfplay" and task.model not in NET_FREE_EVALUATORS:
             yield SelfplaySearchDepth(task.sims, state.now if job.ended_at is None else job.ended_at)
 
 

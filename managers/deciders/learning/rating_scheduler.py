@@ -84,8 +84,7 @@ class RatingScheduler:
 
     def _cooldown_s(self, state: ClusterState, game: str, reign: Reign, now: float) -> float:
         """Seconds until the previous rating has taken only its share of the time."""
-        ended = (job for job in reversed(state.jobs.finished.values()) if job.kind == "rating" and job.game == game)
-        previous = next(ended, None)
+        previous = next(state.jobs.finished_for_game(game, "rating"), None)
         if previous is None:
             return 0.0
         if reign.kind == "gate" and previous.queued_at < reign.at:  # the gauntlet has waited already

@@ -9,6 +9,7 @@ from itertools import chain
 from math import inf
 
 from managers.state.cluster_state import ClusterState
+from managers.state.identity_cache import cache_by_identity
 from managers.state.records.learners import Learner
 from ringrift_core.config.settings_sections import MACHINES_MAX
 from ringrift_core.nn.net_cost import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
@@ -36,12 +37,8 @@ def min_new_net_interval_s(state: ClusterState, game: str) -> float:
     """The shortest time between two nets of a configuration that the budgets allow; 0 without rented machines."""
     if not any(map(state.is_rented, chain(state.members, state.invitations))):
         return 0.0
-    transfer_bytes = {
-        name: estimate_net_transfer_bytes(_net_file_bytes(learner, learner.current))
-        for name, learner in state.learners.items()
-    }
-    leader_s = sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in transfer_bytes.values() if size)
-    return max(leader_s, transfer_bytes.get(game, 0) / PLAYER_BYTES_S)
+    player_s = _current_net_transfer_bytes(state.learner(game)) / PLAYER_BYTES_S
+    return max(_leader_interval_s(state.learners), player_s)
 
 
 def helper_traffic_bytes(size_bytes: int) -> int:
@@ -69,6 +66,17 @@ def should_install_champions(state: ClusterState, node: str) -> bool:
     """Whether a node fetches and installs all champions; if not, it gets only the nets of its jobs."""
     sizes = (_net_file_bytes(learner, learner.champion) for learner in state.learners.values())
     return not state.is_rented(node) or sum(sizes) <= CHAMPIONS_BYTES_MAX
+
+
+@cache_by_identity(size_max=1)
+def _leader_interval_s(learners: dict[str, Learner]) -> float:
+    """Return the time in which the leader can download and read one net of each game."""
+    sizes = map(_current_net_transfer_bytes, learners.values())
+    return sum(max(LEADER_NET_S, size / LEADER_BYTES_S) for size in sizes if size)
+
+
+def _current_net_transfer_bytes(learner: Learner) -> int:
+    return estimate_net_transfer_bytes(_net_file_bytes(learner, learner.current))
 
 
 def _count_rented(state: ClusterState) -> int:

@@ -80,7 +80,8 @@ class QueuePopulator:
         resting_games = {wait.game for wait in waits}
         balance = self._scheduler.share_balance(state, now)
         assigned_games = self._scheduler.assign_games_to_rentals(state, now, unfit)
-        cancellations = tuple(self._cancel_obsolete(state, balance, resting_games, assigned_games, now))
+        tasks = {game: self._scheduler.build_task(state, game) for game in self._settings.active_games}
+        cancellations = tuple(self._cancel_obsolete(state, tasks, balance, resting_games, assigned_games, now))
         cancelled_ids = {payload.job for payload in cancellations}
         draining = {member.node for member in state.members.values() if member.draining}
         remaining_jobs = [
@@ -94,7 +95,7 @@ class QueuePopulator:
             wanted_teams = [(1, "")] * min(missing_cores, PASS_MAX)
             surplus = _cancel_surplus(remaining_jobs, -missing_cores)
         else:
-            teams = Counter(self._plan_multicore_jobs(state, team_size, unfit, machines, assigned_games))
+            teams = Counter(self._plan_multicore_jobs(state, tasks, team_size, unfit, machines, assigned_games))
             for job in remaining_jobs:
                 if job.status is JobStatus.QUEUED:
                     # A queued job stands for a planned team of its own game, or else for one of any game.
@@ -107,7 +108,7 @@ class QueuePopulator:
         for name in cancelled_ids:
             balance = self._share_balance_without_job(balance, state.jobs.active[name], now)
         new_jobs_max = max(0, min(PASS_MAX, ACTIVE_MAX - len(state.jobs.active)))
-        enqueues = self._enqueue_selfplay(state, balance, resting_games, wanted_teams[:new_jobs_max])
+        enqueues = self._enqueue_selfplay(tasks, balance, resting_games, wanted_teams[:new_jobs_max])
         return Decision((*cancellations, *surplus, *enqueues), waits)
 
     def target_selfplay_cores(self, state: ClusterState) -> int:
@@ -125,6 +126,7 @@ class QueuePopulator:
     def _plan_multicore_jobs(
         self,
         state: ClusterState,
+        tasks: Mapping[str, SelfplayTask],
         size: int,
         unfit: Mapping[str, str],
         machines: Mapping[str, ReportedCapacity],
@@ -132,7 +134,6 @@ class QueuePopulator:
     ) -> Iterator[Team]:
         """Yield the teams that the free cores and memory of each machine can hold."""
         running = state.jobs.assigned_by_node()
-        tasks = list[SelfplayTask]()
         for node, member in state.members.items():
             jobs = running.get(node, ())
             machine = machines.get(node)
@@ -141,9 +142,8 @@ class QueuePopulator:
                 continue
 
             # The game may be chosen later, so allow for the one that needs the most memory.
-            tasks = tasks or [self._scheduler.build_task(state, game) for game in self._settings.active_games]
             has_gpu = usable_gpus(member, machine) > 0
-            process_bytes = max(process_memory_bytes(task, gpus=has_gpu) for task in tasks)
+            process_bytes = max(process_memory_bytes(task, gpus=has_gpu) for task in tasks.values())
             free_cores = int(min(free_cores, free_memory_bytes(member, jobs, machine, gpus=has_gpu) / process_bytes))
             if node in assigned:
                 yield from _divide_cores_among_games(free_cores, assigned[node], jobs)
@@ -153,6 +153,7 @@ class QueuePopulator:
     def _cancel_obsolete(
         self,
         state: ClusterState,
+        tasks: Mapping[str, SelfplayTask],
         balance: SelfplayShareBalance,
         resting: Collection[str],
         assigned: GameAssignment,
@@ -161,7 +162,6 @@ class QueuePopulator:
         games = self._settings.active_games
         scheduler = self._scheduler
         fields = self._configured_fields
-        tasks = {game: scheduler.build_task(state, game) for game in games}
         bootstrapped = {game for game in games if scheduler.has_enough_bootstrap_games(state, game, now)}
         reassigned = _find_misassigned_selfplay(state, assigned, resting) if len(games) > 1 else ()
 
@@ -234,16 +234,17 @@ class QueuePopulator:
         return balance.with_core_seconds(job.game, -self._scheduler.core_seconds(job, now))
 
     def _enqueue_selfplay(
-        self, state: ClusterState, balance: SelfplayShareBalance, resting: Collection[str], wanted: Iterable[Team]
+        self,
+        tasks: Mapping[str, SelfplayTask],
+        balance: SelfplayShareBalance,
+        resting: Collection[str],
+        wanted: Iterable[Team],
     ) -> Iterator[Enqueue]:
         """Queue the wanted teams. Each one changes the balance from which the next one's game is chosen."""
-        tasks: dict[str, SelfplayTask] = {}
         for cores, assigned_game in wanted:
             game = assigned_game or balance.most_underserved(resting)
             if game is None:
                 break
-            if game not in tasks:
-                tasks[game] = self._scheduler.build_task(state, game)
             attempts_max = self._settings.jobs.attempts_max
             yield Enqueue(task=tasks[game], priority=SELFPLAY_PRIORITY, cores=cores, attempts_max=attempts_max)
             balance = balance.with_core_seconds(game, cores * self._time_slice_s)

@@ -274,8 +274,9 @@ def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float
     if not curriculum.adaptive:
         return weight
     rebalanced_at = now - now % curriculum.rebalance_seconds
+    counted_statuses = IMPROVING | STAGNANT
     for net in learner.nets.values():
-        if net.at > rebalanced_at or net.status not in IMPROVING | STAGNANT:
+        if net.at > rebalanced_at or net.status not in counted_statuses:
             continue
         target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
         weight += curriculum.ema_alpha * (target - weight)

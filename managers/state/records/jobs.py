@@ -7,13 +7,14 @@ loss of its node is counted as a loss, a release costs nothing.
 Child jobs (helpers and rivals) are cancelled by the command that makes them useless, so they hold no core in vain.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from itertools import chain, takewhile
 from typing import Annotated, Literal
 
 from pydantic import Field
 
+from managers.state.identity_cache import cache_by_identity
 from managers.state.records import tasks
 from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
 from managers.state.refusals import CommandRefused, RefusalCode
@@ -118,7 +119,13 @@ class JobTable(StateRecord):
 
     def active_for_game(self, game: str, kind: str | None = None) -> tuple[Job, ...]:
         """The jobs of a configuration that have not ended."""
-        return tuple(job for job in self.active.values() if job.game == game and kind in {None, job.kind})
+        if kind is None:
+            return tuple(job for job in self.active.values() if job.game == game)
+        return tuple(_group_by_game_and_kind(self.active).get((game, kind), ()))
+
+    def finished_for_game(self, game: str, kind: str) -> Iterator[Job]:
+        """The jobs of a configuration and kind that have ended, the latest first."""
+        return reversed(_group_by_game_and_kind(self.finished).get((game, kind), ()))
 
     def active_trials(self, experiment: int | None = None) -> list[Job]:
         """The jobs of one experiment, or of all, that have not ended."""
@@ -293,6 +300,15 @@ def find_orphaned_child_jobs(jobs: JobTable) -> Iterator[tuple[Job, str]]:
         task = job.task
         if tasks.is_child_task(task) and (reason := _orphan_reason(jobs, task, is_assigned=job.status in ASSIGNED)):
             yield job, reason
+
+
+@cache_by_identity(size_max=16)
+def _group_by_game_and_kind(jobs: Mapping[str, Job]) -> Mapping[tuple[str, str], Sequence[Job]]:
+    groups: dict[tuple[str, str], list[Job]] = {}
+    for job in jobs.values():
+        task = job.task
+        groups.setdefault((task.game, task.kind), []).append(job)
+    return groups
 
 
 def _require_active(jobs: JobTable, job: str) -> Job:

@@ -12,6 +12,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.field_bounds import sum_plausible_counts
+from managers.state.identity_cache import cache_by_identity
 from managers.state.records import tasks
 from managers.state.records.base import (
     Count,
@@ -252,17 +253,11 @@ class Learner(StateRecord):
     @property
     def total_data(self) -> SelfplayCount:
         """The data of all nodes, without counts that are out of bounds: an older version may have accepted them."""
-        return self.total_data_without_nodes(())
+        return _sum_all_counts(self.data)
 
     def total_data_without_nodes(self, nodes: Collection[str]) -> SelfplayCount:
         """Sum the data of all nodes except `nodes`, leaving out counts that are out of bounds."""
-        counts = [count for node, count in self.data.items() if node not in nodes]
-        return SelfplayCount(
-            games=sum_plausible_counts([count.games for count in counts], "games"),
-            rows=sum_plausible_counts([count.rows for count in counts], "rows"),
-            evaluations=sum_plausible_counts([count.evaluations for count in counts], "evaluations"),
-            newest_at=max([count.newest_at for count in counts], default=0.0),
-        )
+        return _sum_counts([count for node, count in self.data.items() if node not in nodes])
 
     @property
     def untrained_data(self) -> SelfplayCount:
@@ -585,3 +580,17 @@ def _remove_blocked_net(blocked: dict[str, str], sha256: str) -> dict[str, str]:
 
 def _short_id(digest: str | None) -> str:
     return "none" if digest is None else digest[:16]
+
+
+@cache_by_identity(size_max=64)
+def _sum_all_counts(counts_by_node: dict[str, SelfplayCount]) -> SelfplayCount:
+    return _sum_counts(counts_by_node.values())
+
+
+def _sum_counts(counts: Collection[SelfplayCount]) -> SelfplayCount:
+    return SelfplayCount(
+        games=sum_plausible_counts([count.games for count in counts], "games"),
+        rows=sum_plausible_counts([count.rows for count in counts], "rows"),
+        evaluations=sum_plausible_counts([count.evaluations for count in counts], "evaluations"),
+        newest_at=max([count.newest_at for count in counts], default=0.0),
+    )
