@@ -14,6 +14,7 @@ from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
 from managers.rental.ledger_updates import FORGIVEN_S, host_key
 from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
 from managers.rental.offer_ranking import MatchedOffer, rank_offers
+from managers.rental.proof.verdict import explain_plan_hold
 from managers.rental.provider import MachineOffer
 from managers.rental.traffic_costs import TrafficCostMeter
 from managers.rental.useful_machines import PROBES
@@ -82,7 +83,8 @@ class AutoScaler:
         elif count >= plan.max_nodes:
             message = f"limit reached: {count} machines are rented (maximum {plan.max_nodes})"
         elif count >= useful == count_earned_machines(ledger, cluster):
-            message = f"more than {useful} machines are rented only after a measured gain in strength"
+            proof_hold = explain_plan_hold(ledger, self._settings)
+            message = proof_hold or f"more than {useful} machines are rented only after a measured gain in strength"
         elif count >= useful:
             message = f"only {useful} of {plan.max_nodes} machines are useful now: {cluster.limit_reason}"
         elif max(ledger.failed_starts, ledger.useless) < FAILURES:

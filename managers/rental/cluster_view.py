@@ -25,11 +25,16 @@ class RentedNodeActivity:
 class GameProgress:
     """Whether a game is getting stronger. Times are unix seconds, and 0 if there is no such event."""
 
-    gained_at: float = 0.0  # the latest promotion of a net trained here whose gain is confirmed
-    next_promoted_at: float = 0.0  # the first promotion by the gate after that gain
+    gain_times: tuple[float, ...] = ()  # the promotions of nets trained here whose gain is confirmed
+    failed_tests: float = 0.0  # the length of the present plateau
     stalled_since: float = 0.0  # the nets since then have failed enough tests for a pause
     failed_at: float = 0.0  # the latest failure of a kind of job that keeps failing
     failure: str = ""  # which jobs those are, and their error
+
+    @property
+    def gained_at(self) -> float:
+        """The time of the latest gain."""
+        return max(self.gain_times, default=0.0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Sizes the fleet by measured gains in strength, pauses games without them, and ends renting. Pure.
 
-Each gain lets the fleet grow, and renews the *stake*: the money that may be spent on the next gain. While no game
-gains, the fleet shrinks so that the stake lasts for the tests that decide on pauses (docs/design/rental.md).
+Each gain lets the fleet grow, and renews the *stake*: the money that may be spent on the next gain. As the stake runs
+out, the fleet shrinks to two machines, and failed tests then end the rental (docs/design/rental.md).
 """
 
 from collections.abc import Mapping
@@ -10,17 +10,21 @@ from managers.rental.cluster_view import ClusterView, GameProgress
 from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause, RentalPhase
 from managers.rental.useful_machines import PROBES
 
-FLEET_GROWTH = 4  # a gain allows this many times the machines that are working
+FLEET_GROWTH = 4  # each gain multiplies the machines that a game earns by this, and each failed test divides them
 MACHINES_PER_GAME = 16  # about as many as one training GPU can use at 64 simulations
 # The stake is the largest of these three.
 STAKE_DOLLARS = 8.0
 STAKE_BUDGET_SHARE = 0.04
 STAKE_SPENT_SHARE = 0.25
-GROWTH_RUNWAY_S = 1800.0  # the fleet grows only as far as a whole stake pays for this long
-RUNWAY_MIN_S = 600.0  # the rest of the stake must last at least this long, which covers draining
-USUAL_WAIT_S = 900.0  # a wait for the next gain that is no sign of a plateau
-LATE_GROWTH_RUNWAY_S = 2 * HOUR_S  # replaces GROWTH_RUNWAY_S after a longer wait
-PATIENCE_S = 3 * HOUR_S  # time for a gain however expensive the machines are; one test can take over an hour
+GAINING_TESTS = 2  # a game that has gained counts as gaining until it fails this many tests
+GAINING_STAKES = 2  # the fleet may use this many stakes while most games are gaining
+# A start costs an installation and idle minutes, so the fleet grows only if there is money for this much time.
+MACHINE_TIME_MIN_S = 1.75 * HOUR_S
+RUNWAY_MIN_S = 600.0  # the fleet shrinks so that the rest of the stake lasts this long, which covers draining
+TEST_RESERVE_DOLLARS = 4.0  # this part of the stake is kept for the last two machines, which wait for the slowest tests
+# Tests may never decide, for example if none is played. Renting then ends after both of these without a gain.
+UNDECIDED_STAKES = 2
+UNDECIDED_S = 3 * HOUR_S
 
 
 def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
@@ -41,7 +45,7 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
     tracking = tracking.model_copy(update={"paused_games": paused_games})
     tracking = _renew_stake(tracking, ledger, cluster.progress, now)
     tracking = _grow_fleet(tracking, ledger, cluster.progress)
-    tracking = _shrink_fleet(tracking, ledger, now)
+    tracking = _shrink_fleet(tracking, ledger, cluster.progress)
     return _end_if_futile(ledger.model_copy(update={"gains": tracking}), tracking, cluster.progress, now)
 
 
@@ -69,12 +73,8 @@ def _is_paused(progress: GameProgress, tracking: GainTracking) -> bool:
 
 
 def _renew_stake(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress], now: float) -> GainTracking:
-    """Let the stake begin at the latest gain, or at the promotion that followed a gain.
-
-    That promotion counts without its rating, or else the fleet would shrink while ratings are being played.
-    """
-    gaining = (progress for progress in games.values() if progress.gained_at > tracking.since)
-    promoted_at = max((max(progress.gained_at, progress.next_promoted_at) for progress in gaining), default=0.0)
+    """Let the stake begin at the promotion that brought the latest gain."""
+    promoted_at = max((progress.gained_at for progress in games.values()), default=0.0)
     if not tracking.renewed_at < promoted_at <= now:
         return tracking
 
@@ -86,31 +86,44 @@ def _renew_stake(tracking: GainTracking, ledger: Ledger, games: Mapping[str, Gam
 
 def _grow_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:
     """Allow more machines if a game has gained since the last call."""
-    new_gains = {
-        game: progress.gained_at
-        for game, progress in games.items()
-        if progress.gained_at > tracking.gained_at.get(game, tracking.since)
-    }
-    if not new_gains:
+    gained_at = {game: progress.gained_at for game, progress in games.items() if _count_gains(progress, tracking)}
+    if gained_at == tracking.gained_at:
         return tracking
 
-    tracking = tracking.model_copy(update={"gained_at": tracking.gained_at | new_gains})
-    affordable = _count_affordable(ledger, _stake_dollars(tracking), GROWTH_RUNWAY_S)
-    grown = min(FLEET_GROWTH * _count_working(ledger), affordable)
-    gaining_games = (tracking.gained_at.keys() & games.keys()) - set(tracking.paused_games)
-    machines = min(max(tracking.machines, grown), MACHINES_PER_GAME * len(gaining_games))
-    return tracking.model_copy(update={"machines": machines})
+    unpaused = (progress for game, progress in games.items() if game not in tracking.paused_games)
+    earned = PROBES + sum(_count_game_machines(progress, tracking) for progress in unpaused)
+
+    if _are_most_gaining(games, tracking):
+        # More gains are likely, so expect the rental to spend as much again.
+        expected_dollars = tracking.renewed_dollars - tracking.start_dollars + _stake_dollars(tracking)
+    else:
+        expected_dollars = _spare_dollars(tracking, ledger, stakes=1)
+    affordable = _count_affordable(ledger, expected_dollars, MACHINE_TIME_MIN_S)
+    machines = max(tracking.machines, min(earned, affordable))
+    return tracking.model_copy(update={"gained_at": gained_at, "machines": machines})
 
 
-def _shrink_fleet(tracking: GainTracking, ledger: Ledger, now: float) -> GainTracking:
-    """Keep the machines that the stake can pay for as long again as the next gain is overdue."""
-    overdue_s = now - tracking.renewed_at - USUAL_WAIT_S
-    left_dollars = _stake_left_dollars(tracking, ledger)
-    affordable = _count_affordable(ledger, left_dollars, max(RUNWAY_MIN_S, overdue_s))
-    if overdue_s > 0:
-        # Do not pay for the start of machines that would soon be released again.
-        worth_starting = _count_affordable(ledger, left_dollars, LATE_GROWTH_RUNWAY_S)
-        affordable = min(affordable, max(len(ledger.rentals), worth_starting))
+def _count_gains(progress: GameProgress, tracking: GainTracking) -> int:
+    return sum(at > tracking.since for at in progress.gain_times)
+
+
+def _are_most_gaining(games: Mapping[str, GameProgress], tracking: GainTracking) -> bool:
+    games_with_gains = (progress for progress in games.values() if _count_gains(progress, tracking))
+    gaining_count = sum(progress.failed_tests < GAINING_TESTS for progress in games_with_gains)
+    return gaining_count > len(games) / 2
+
+
+def _count_game_machines(progress: GameProgress, tracking: GainTracking) -> int:
+    """Return the machines that a game has earned, beginning with one for its first gain."""
+    growth_steps = _count_gains(progress, tracking) - 1 - progress.failed_tests
+    return int(min(MACHINES_PER_GAME, FLEET_GROWTH**growth_steps))
+
+
+def _shrink_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:
+    """Keep only the machines that the rest of the stake can pay for."""
+    # While most games are gaining, a long wait means that tests are slow. Released machines would be ordered again.
+    stakes = GAINING_STAKES if _are_most_gaining(games, tracking) else 1
+    affordable = _count_affordable(ledger, _spare_dollars(tracking, ledger, stakes), RUNWAY_MIN_S)
     machines = max(PROBES, min(tracking.machines, affordable))
     return tracking.model_copy(update={"machines": machines})
 
@@ -123,12 +136,28 @@ def _end_if_futile(ledger: Ledger, tracking: GainTracking, games: Mapping[str, G
         reason = "the nets are not getting stronger: repeated tests have shown no gain in any game"
         return ledger.with_end(RentalEndCause.NO_GAINS, reason, now)
 
-    waited_s = now - tracking.renewed_at
-    if _stake_left_dollars(tracking, ledger) <= 0 and waited_s >= PATIENCE_S:
-        used_dollars = ledger.spent_dollars - tracking.renewed_dollars
-        reason = f"the last {used_dollars:.2f} dollars and {waited_s / HOUR_S:.1f} hours have bought no measured gain"
-        return ledger.with_end(RentalEndCause.NO_GAINS, reason, now)
-    return ledger
+    used_dollars = ledger.spent_dollars - tracking.renewed_dollars
+    used_stakes = used_dollars / _stake_dollars(tracking)
+    if used_stakes >= 1 and _have_all_failed(games, tracking):
+        reason = (
+            f"the nets are not getting stronger: the last {used_dollars:.2f} dollars have bought no gain, "
+            "and tests have failed in every game"
+        )
+    elif used_stakes >= UNDECIDED_STAKES and now - tracking.renewed_at >= UNDECIDED_S:
+        reason = f"the last {used_dollars:.2f} dollars have bought no measured gain, and the tests are inconclusive"
+    else:
+        return ledger
+    return ledger.with_end(RentalEndCause.NO_GAINS, reason, now)
+
+
+def _have_all_failed(games: Mapping[str, GameProgress], tracking: GainTracking) -> bool:
+    """Whether one game has stalled, and every game that is not paused has failed a test since its last progress.
+
+    A test on a large board can take hours, so waiting until those games stall too would cost several stakes.
+    """
+    has_stalled = any(progress.stalled_since > tracking.since for progress in games.values())
+    unpaused = (progress for game, progress in games.items() if game not in tracking.paused_games)
+    return has_stalled and all(progress.failed_tests >= 1 for progress in unpaused)
 
 
 def _stake_dollars(tracking: GainTracking) -> float:
@@ -137,8 +166,10 @@ def _stake_dollars(tracking: GainTracking) -> float:
     return max(STAKE_DOLLARS, STAKE_BUDGET_SHARE * budget_dollars, STAKE_SPENT_SHARE * spent_dollars)
 
 
-def _stake_left_dollars(tracking: GainTracking, ledger: Ledger) -> float:
-    return tracking.renewed_dollars + _stake_dollars(tracking) - ledger.spent_dollars
+def _spare_dollars(tracking: GainTracking, ledger: Ledger, stakes: int) -> float:
+    """Return what is left of this many stakes, without the reserve for tests."""
+    used_dollars = ledger.spent_dollars - tracking.renewed_dollars
+    return stakes * _stake_dollars(tracking) - used_dollars - TEST_RESERVE_DOLLARS
 
 
 def _count_affordable(ledger: Ledger, dollars: float, duration_s: float) -> int:

@@ -181,7 +181,7 @@ class GainTracking(StateRecord):
     budget_dollars: Dollars
     settings_revision: Count
     start_dollars: Dollars  # the total spending at `since`
-    renewed_at: Time  # when a promotion last renewed the stake, or else `since`
+    renewed_at: Time  # when a gain last renewed the stake, or else `since`
     renewed_dollars: Dollars  # the total spending at `renewed_at`
     machines: Count  # the most machines that may be rented now
     gained_at: dict[str, Time] = Field(default_factory=dict)  # the latest gain of each game that has had one

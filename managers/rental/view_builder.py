@@ -8,7 +8,7 @@ from managers.cluster.heartbeat_table import NodeReport
 from managers.cluster.usage_records import GpuEfficiency
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.growth import next_size
-from managers.deciders.learning.measured_gains import find_confirmed_gains, find_stall_time
+from managers.deciders.learning.measured_gains import count_plateau_tests, find_confirmed_gains, find_stall_time
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, GameProgress, RentedNodeActivity
 from managers.rental.proof.records import JOB_STEPS
@@ -95,12 +95,10 @@ def _list_net_sizes(state: ClusterState) -> dict[str, str]:
 def measure_progress(state: ClusterState, settings: Settings, game: str) -> GameProgress:
     """Find out whether a game is gaining, has stalled, or has jobs that keep failing."""
     learner = state.learner(game)
-    gain_times = (gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
-    gained_at = max(gain_times, default=0.0)
-    later_times = (reign.at for reign in learner.reigns if reign.kind == "gate" and reign.at > gained_at)
+    gain_times = tuple(gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
     stalled_since = find_stall_time(learner, can_grow=next_size(state, game, settings) is not None)
     progress = GameProgress(
-        gained_at=gained_at, next_promoted_at=min(later_times, default=0.0), stalled_since=stalled_since or 0.0
+        gain_times=gain_times, failed_tests=count_plateau_tests(learner), stalled_since=stalled_since or 0.0
     )
 
     for kind in ("training", "gauntlet", "selfplay"):

@@ -26,6 +26,7 @@ from managers.rental.proof.verdict import (
     apply_proof_verdicts,
     end_stalled_trial,
     explain_order_hold,
+    explain_plan_hold,
     forget_expired_proofs,
 )
 from managers.rental.provider import (
@@ -187,9 +188,8 @@ class Renter:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
         while count and self._may_order(deadline):
             plan = self.ledger.plan
-            holds = [self._explain_order_hold(request.provider) for request in plan.machines]
-            if plan.budget_dollars and holds and all(holds):
-                self.waits = "; ".join(dict.fromkeys(holds))
+            if plan.budget_dollars and (hold := explain_plan_hold(self.ledger, self._settings)):
+                self.waits = hold
                 return
             choices = await self._fetch_all_offers()
             if self.ledger.plan != plan:  # the offers may be for other machines

@@ -71,6 +71,11 @@ def find_confirmed_gains(learner: Learner) -> list[Reign]:
     return gains
 
 
+def count_plateau_tests(learner: Learner) -> float:
+    """Count the tests that have failed since the game last made progress. A near miss counts as half a test."""
+    return _count_failed_tests(learner, _list_nets_after(learner, _find_last_progress(learner)))
+
+
 def has_levelled_off(learner: Learner) -> bool:
     """Whether nets of the present size have stopped gaining."""
     player = learner.nets.get(learner.player or "")

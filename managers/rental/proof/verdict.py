@@ -51,6 +51,12 @@ def explain_order_hold(ledger: Ledger, provider: str, settings: RentalSettings) 
     return f"waiting for the first {PROOF_MACHINES} machines to {STEP_GOALS[pending_steps[0]]}"
 
 
+def explain_plan_hold(ledger: Ledger, settings: RentalSettings) -> str:
+    """Return why the proofs allow no further machine at any provider of the plan, or "" if they allow one."""
+    holds = [explain_order_hold(ledger, request.provider, settings) for request in ledger.plan.machines]
+    return "; ".join(dict.fromkeys(holds)) if all(holds) else ""
+
+
 def describe_failure(provider: str, failure: StepResult) -> str:
     """Name the step that failed, and why."""
     return f"the first machines at {provider} did not {STEP_GOALS[failure.step]}: {failure.detail}"

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.rental.auto_scaling import count_useful_machines
+from managers.rental.auto_scaling import AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView, GameProgress
 from managers.rental.gain_tracking import follow_gains
 from managers.rental.ledger import RentalEndCause, RentalPhase
@@ -50,39 +50,71 @@ class TrackedRental(LedgerHarness):
         return sum(rental.phase is RentalPhase.JOINED for rental in self.ledger.rentals.values())
 
 
-@pytest.mark.parametrize(("age_s", "useful"), [(0, 8), (HOUR, 2)])
+@pytest.mark.parametrize(("age_s", "useful"), [(0, 3), (HOUR, 2)])
 def test_only_a_gain_of_this_rental_lets_the_fleet_grow(age_s, useful):
     rental = TrackedRental()
-    rental.report(GAMES[0], gained_at=rental.now - age_s)
+    rental.report(GAMES[0], gain_times=(rental.now - age_s,))
     assert count_useful_machines(rental.ledger, rental.view) == useful
 
 
-@pytest.mark.parametrize(("age_s", "useful"), [(60, 16), (1200, 8)])
-def test_fewer_machines_are_ordered_once_the_next_gain_is_overdue(age_s, useful):
-    rental = TrackedRental(4)
-    rental.report(GAMES[0], gained_at=rental.now)
-    rental.poll(age_s)
+@pytest.mark.parametrize(("gains", "failed_tests", "earned"), [(2, 0, 4), (5, 0, 16), (3, 1, 4), (1, 1, 0)])
+def test_a_game_earns_machines_by_its_gains_and_failed_tests(gains, failed_tests, earned):
+    rental = TrackedRental()
+    rental.poll(dollars=200)
+    rental.report(GAMES[0], gain_times=(rental.now,) * gains, failed_tests=failed_tests)
+    assert count_useful_machines(rental.ledger, rental.view) == 2 + earned
+
+
+@pytest.mark.parametrize(("gaining_games", "useful"), [(GAMES[:1], 4), (GAMES, 9)])
+def test_no_machines_are_ordered_that_would_soon_be_released(gaining_games, useful):
+    rental = TrackedRental()
+    for game in gaining_games:
+        rental.report(game, gain_times=(rental.now,) * 3)
     assert count_useful_machines(rental.ledger, rental.view) == useful
 
 
-def test_without_gains_the_fleet_shrinks_and_then_renting_ends():
+@pytest.mark.parametrize(("failed_tests", "working"), [(1, 10), (2, 2)])
+def test_the_fleet_outlasts_the_stake_while_most_games_are_gaining(failed_tests, working):
+    rental = TrackedRental(10)
+    for game in GAMES:
+        rental.report(game, gain_times=(rental.now,), failed_tests=failed_tests)
+    rental.poll(60, dollars=9)
+    assert rental.working_count == working
+
+
+@pytest.mark.parametrize(
+    ("dollars", "has_stalled", "failed_tests", "has_ended"),
+    [(9, True, 1, True), (7, True, 1, False), (9, False, 1, False), (9, True, 0.5, False)],
+)
+def test_renting_ends_when_the_stake_is_spent_and_all_games_have_failed(dollars, has_stalled, failed_tests, has_ended):
+    rental = TrackedRental()
+    rental.report(GAMES[0], failed_tests=8, stalled_since=rental.now if has_stalled else 0.0)
+    rental.report(GAMES[1], failed_tests=failed_tests)
+    rental.poll(dollars=dollars)
+    assert (rental.ledger.end is not None) == has_ended
+
+
+def test_without_any_tests_the_fleet_shrinks_and_renting_ends_after_two_stakes():
     rental = TrackedRental(10)
     rental.poll(600, dollars=1)
     assert rental.working_count == 10
-    rental.poll(HOUR, dollars=9)
+    rental.poll(4 * HOUR, dollars=9)
     assert (rental.working_count, rental.ledger.end) == (2, None)
-    rental.poll(2 * HOUR)
+    rental.poll(dollars=7)
     assert rental.ledger.end.cause is RentalEndCause.NO_GAINS
 
 
-@pytest.mark.parametrize("has_gained", [True, False])
-def test_an_unrated_promotion_renews_the_stake_only_after_a_gain(has_gained):
+def test_expensive_machines_get_time_for_their_tests():
     rental = TrackedRental()
-    gained_at = rental.now if has_gained else 0.0
-    rental.poll(2 * HOUR, dollars=7)
-    rental.report(GAMES[0], gained_at=gained_at, next_promoted_at=rental.now)
-    rental.poll(2 * HOUR, dollars=2)
-    assert (rental.ledger.end is None) == has_gained
+    rental.poll(HOUR, dollars=20)
+    assert rental.ledger.end is None
+
+
+def test_the_proof_is_named_before_the_limit_of_gains():
+    rental = TrackedRental()
+    scaler = AutoScaler(Settings().rental)
+    _, reason = scaler.count_rentable_machines(rental.ledger, rental.view, rental.now)
+    assert reason.startswith("waiting for the first 2 machines")
 
 
 def test_the_setting_turns_the_rules_off():

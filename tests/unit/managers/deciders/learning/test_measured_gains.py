@@ -2,7 +2,12 @@
 
 import pytest
 
-from managers.deciders.learning.measured_gains import find_confirmed_gains, find_stall_time, has_levelled_off
+from managers.deciders.learning.measured_gains import (
+    count_plateau_tests,
+    find_confirmed_gains,
+    find_stall_time,
+    has_levelled_off,
+)
 from tests.support.builders.learning_history import LearningHistory
 
 
@@ -46,6 +51,11 @@ def test_a_game_stalls_only_after_a_larger_net_has_failed_too():
     assert not find_stall_time(history.learner, can_grow=True)
     assert not find_stall_time(history.fail(3, size="micro").learner, can_grow=False)
     assert find_stall_time(history.fail(1, size="micro").learner, can_grow=True)
+
+
+def test_a_plateau_counts_the_failures_and_near_misses_since_the_last_promotion():
+    history = LearningHistory().fail(3).promote(10).fail(1).fail(1, share=0.53)
+    assert count_plateau_tests(history.learner) == 1.5
 
 
 def test_a_long_run_gets_more_patience():
