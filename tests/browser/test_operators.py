@@ -40,8 +40,13 @@ def add_outage(body, path):
     """Three machines are down, a champion was rolled back, and training is overdue for one of two games."""
     content, now = body.model_dump(mode="json", by_alias=True), time.time()
     if path == "/events" and content["next"] == "0":
-        common = {"type": "CONDITION_RAISED", "timestamp": now, "payload": {"condition": "NodeDown"}}
-        content["events"] = [common | {"event_id": number, "text": f"gpu-{number} is down."} for number in "123"]
+        common = {"type": "CONDITION_RAISED", "timestamp": now}
+        texts = {f"gpu-{number}": "is down" for number in "123"} | {"gpu-4": "was stopped"}
+        content["events"] = [
+            common
+            | {"event_id": node, "text": f"{node} {text}.", "payload": {"condition": "NodeDown", "node_id": node}}
+            for node, text in texts.items()
+        ]
     elif path == "/status":
         content["recent"] = [{"at": now, "event": "champion_rolled_back", "weight": "trouble", "text": "back to v1"}]
         content["duties"] = [
