@@ -166,7 +166,7 @@ DELIBERATE = {
     "0.5.0": (
         "`backup` and `backup --verify` fail if something that must survive is missing; `missing` lists more nets.",
         "A restored cluster keeps its spending, ends the old one's machines, and rents only once a budget is set.",
-        "`/models` lists champions and named nets beyond its 5,000 rows, and `models --json` respects `--game`.",
+        "`/models` keeps champions and named nets among its 5,000 rows, and `models --json` respects `--game`.",
         "A gauntlet without a champion, and `ringrift gate` for a net, also play the ablations.",
         "The Elo of champions, levels and built-in players is on the ladder. Candidates and dry runs have none.",
         "A champion's Elo is null until its rating job ends; commands that wait for a champion also wait for that.",

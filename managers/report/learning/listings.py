@@ -18,7 +18,7 @@ from ringrift_core.players.names import NET_SIMS
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.text_normalization import normalize_keyword
 
-MODELS_MAX = 5000  # a response lists this many of the latest nets, and older ones only if they are always listed
+MODELS_MAX = 5000  # a response lists at most this many nets, which is more than can have a name or a reign
 SEARCH_DIGITS_MIN = 4  # a shorter word of a search is not taken for the start of a digest
 
 
@@ -59,7 +59,11 @@ class NetIndex:
 
     def build_listing(self, nets: Iterable[IndexedNet], limit: int) -> tuple[ModelRow, ...]:
         """Build the rows of the first `limit` nets, and of all further ones that are always listed."""
-        return tuple(self.build_row(net) for rank, net in enumerate(nets) if rank < limit or net.is_always_listed)
+        wanted_nets = [net for rank, net in enumerate(nets) if rank < limit or net.is_always_listed]
+        # Beyond MODELS_MAX, the oldest of the other nets make room for those that are always listed.
+        by_priority = sorted(wanted_nets, key=lambda net: not net.is_always_listed)
+        dropped_nets = set(by_priority[MODELS_MAX:])
+        return tuple(self.build_row(net) for net in wanted_nets if net not in dropped_nets)
 
     def _index_game(self, game: str) -> Iterable[IndexedNet]:
         learner = self._state.learner(game)

@@ -12,7 +12,7 @@ from http.client import HTTPConnection, HTTPResponse
 
 from ringrift_core.errors import RingriftError
 
-RESPONSE_BYTES_MAX = 4 << 20
+RESPONSE_BYTES_MAX = 16 << 20  # enough for the longest list of nets, with their ratings and notes
 PART_BYTES = 1 << 16
 
 RequestBody = Mapping[str, object] | bytes | None  # a mapping is sent as JSON

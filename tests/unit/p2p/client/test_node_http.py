@@ -173,7 +173,7 @@ def test_what_is_no_answer_to_the_question_is_said(content: bytes, words: str):
 
 
 def test_an_answer_without_end_is_cut_off():
-    with RecordedNode({"GET /x": b" " * (5 << 20)}) as node, pytest.raises(RingriftError, match="more than"):
+    with RecordedNode({"GET /x": b" " * (17 << 20)}) as node, pytest.raises(RingriftError, match="more than"):
         NodeHttp(node.url).get("/x", Hello)
 
 

@@ -147,7 +147,7 @@ def test_a_role_means_the_net_of_the_clusters_game_and_a_shared_version_is_a_con
 
 
 def test_the_limit_of_the_list_hides_no_champion_or_named_net_and_old_nets_are_found(monkeypatch):
-    monkeypatch.setattr("p2p.api.public.nets.MODELS_MAX", 2)
+    monkeypatch.setattr("managers.report.learning.listings.MODELS_MAX", 5)
     loop = single_node()
     for number in range(1, 8):
         loop.advance(1)
