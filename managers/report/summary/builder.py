@@ -98,13 +98,16 @@ def _find_trend(inputs: SummaryInputs, game: GameStatus, progress: GameProgress)
         return LearningTrend.PAUSED
     if _explain_blocker(inputs.status, game, progress):
         return LearningTrend.BLOCKED
-    if progress.stalled_since:
+    # Like the renter, give a game new tests after a change of the budget or the settings.
+    tracking = None if inputs.ledger is None else inputs.ledger.gains
+    if progress.stalled_since > (inputs.budget_set_at if tracking is None else tracking.since):
         return LearningTrend.LEVELLED_OFF
 
     # An earlier gain is no longer a trend once any part of the cluster has found signs of a plateau.
     learner = inputs.state.learner(game.game)
     has_plateau_signs = (
-        game.stuck >= CANDIDATES_STUCK
+        progress.stalled_since
+        or game.stuck >= CANDIDATES_STUCK
         or own_conditions(inputs.status, ConditionType.NO_IMPROVEMENT)
         or _has_renter_given_up(inputs, progress)
         or has_levelled_off(learner)

@@ -139,8 +139,10 @@ def _describe_rental(ledger: Ledger, stage: RentalStage, now: float) -> str:
         verb = "Releasing" if stage is RentalStage.ENDING else "Renting"
         sentences.append(f"{verb} {machines} at {format_dollars(rate)} per hour in total.")
     else:
-        sentences.append("No machines are being billed.")
-    if cause != BUDGET_USED_UP:
+        sentences.append("Nothing is rented now.")
+    if cause == BUDGET_USED_UP and ledger.unspent_dollars:
+        sentences.insert(1, "The rest was a reserve for shutting down.")
+    else:
         sentences.append(f"{format_dollars(ledger.unspent_dollars)} of the budget is left.")
     return " ".join(sentences)
 

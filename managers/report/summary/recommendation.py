@@ -8,11 +8,12 @@ from managers.deciders.scheduling.training_limits import gpu_trainers
 from managers.rental.ledger import RentalEndCause
 from managers.report.diagnostics.advice import JOBS, MACHINES, build_advice
 from managers.report.diagnostics.advice_records import Advice, RemedyButton
-from managers.report.diagnostics.problems import LEARNING, has_schedulable_workers
+from managers.report.diagnostics.problems import LEARNING, has_schedulable_workers, own_conditions
 from managers.report.summary.costs import find_end_cause, find_rental_stage
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.records import GameSummary, LearningTrend, Recommendation, RentalStage
 from managers.report.text_format import as_sentence, join_names
+from managers.runtime.condition import ConditionType
 from ringrift_core.config.net_sizes import list_larger_sizes
 
 SETTINGS = RemedyButton(label="Open settings", view="settings")
@@ -28,7 +29,7 @@ def recommend(inputs: SummaryInputs, games: Sequence[GameSummary], blockers: Map
     """Return the first recommendation that applies. `blockers` says why each blocked game is blocked."""
     advice = build_advice(inputs.status)
     active_games = [game for game in games if game.trend is not LearningTrend.PAUSED]
-    if fix := _fix_cluster(advice) or _fix_blocked_games(advice, blockers) or _fix_rental(inputs, games):
+    if fix := _fix_cluster(advice) or _fix_blocked_games(advice, blockers) or _fix_rental(inputs, active_games):
         return fix
     if not active_games:
         text = "Resume a game: training is paused."
@@ -54,14 +55,16 @@ def _fix_cluster(advice: Advice) -> Recommendation | None:
 
 def _fix_blocked_games(advice: Advice, blockers: Mapping[str, str]) -> Recommendation | None:
     names = list(blockers)
-    problem = next((row for row in advice.advice if row.id in BLOCKED_ADVICE), None)
+    problem = advice.headline_row or next((row for row in advice.advice if row.id in BLOCKED_ADVICE), None)
     if not names and advice.headline_row is None:
         return None
 
-    subject = f"{len(names)} games are" if len(names) > 1 else "learning is"
-    if len(names) == 1:
-        subject = f"{names[0]} is"
-    text = f"Fix this first: {subject} blocked."
+    if len(names) > 1:
+        text = f"Fix this first: {len(names)} games are blocked."
+    elif names:
+        text = f"Fix this first: {names[0]} is blocked."
+    else:
+        text = "Fix this first: no game can learn."
     if problem is None:  # only a running voter has advice about jobs
         detail = as_sentence(blockers[names[0]])
         return Recommendation(action="fix", text=text, detail=detail, command="ringrift jobs", button=JOBS)
@@ -70,7 +73,7 @@ def _fix_blocked_games(advice: Advice, blockers: Mapping[str, str]) -> Recommend
 
 
 def _fix_rental(inputs: SummaryInputs, games: Sequence[GameSummary]) -> Recommendation | None:
-    """Recommend fixing the failure that has ended renting, unless a net has been trained since."""
+    """Recommend fixing the failure that has ended renting, unless every game has trained a net since."""
     end = None if inputs.ledger is None else inputs.ledger.end
     if end is None or end.cause not in FAILURE_CAUSES:
         return None
@@ -106,6 +109,10 @@ def _stop_at_plateau(inputs: SummaryInputs, games: Sequence[GameSummary]) -> Rec
     elif could_serve_larger_net and not has_had_gpus:
         remedy = "To get further, add one GPU, so that a larger net can be trained."
         button = MACHINES
+    if find_rental_stage(inputs.ledger) is RentalStage.RUNNING:
+        remedy += " First end the rental, which is still costing money."
+        command = "ringrift rent --end-all"
+        button = MACHINES
     detail = f"More time or more of the same machines is unlikely to help. {remedy}"
     return Recommendation(
         action="stop", text=text, detail=detail, command=command, button=button, covered_advice=(PLATEAU_ADVICE,)
@@ -133,7 +140,8 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         reason = f"{gaining[0]} is still gaining"
     else:
         reason = "it is too early to tell"
-        details.insert(0, "The latest tests show neither a gain nor a plateau.")
+        details += [condition.message for condition in own_conditions(status, ConditionType.NO_IMPROVEMENT)]
+        details.append("There are too few tests to show further gains or a plateau.")
 
     command = ""
     efficiency = status.gpu_efficiency
@@ -146,6 +154,8 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
             details.append("Until then, only your own machines are training.")
     elif not status.running:
         text = f"Start the node again: {reason}."
+        if inputs.ledger is not None and inputs.ledger.rentals:
+            details.append("Machines were still rented when it stopped, so the cost may be higher by now.")
     elif efficiency is not None and efficiency.needs_attention:
         text = "Fix this first: paid GPU time is being wasted."
         detail = f"{efficiency.text} {efficiency.why} {efficiency.remedy}"

@@ -147,7 +147,8 @@ def _build_curve(learner: Learner, start_reign: Reign) -> tuple[WinRatePoint, ..
 def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
     """Answer whether the players got stronger."""
     if all(game.change is StrengthChange.NO_CHAMPION for game in games):
-        return SummaryStatement(text=f"No champion yet for {join_names([game.game for game in games])}.")
+        subject = games[0].game if len(games) == 1 else f"any of the {len(games)} games"
+        return SummaryStatement(text=f"No champion yet for {subject}.")
 
     champion_count = sum(game.new_champions for game in games)
     details = [f"{count_with_noun(champion_count, 'new champion')}." if champion_count else "No new champions."]
@@ -156,6 +157,9 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
         text = SINGLE_GAME_TEXTS[games[0].change].format(game=games[0].game)
         return SummaryStatement(text=text, detail=" ".join(details))
 
+    elo_gains = sorted({round(game.elo_change, -1) for game in games if game.elo_change and game.elo_change > 0})
+    if len(elo_gains) > 1:
+        details.insert(0, f"The measured gains are about {elo_gains[0]:.0f} to {elo_gains[-1]:.0f} Elo.")
     caveats = {
         "Weaker than before": [game.game for game in games if game.change is StrengthChange.WEAKER],
         "Below the bundled net": [game.game for game in games if game.now is not None and game.now.is_weaker],
@@ -175,8 +179,12 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
 def _describe_results(game: GameSummary) -> list[str]:
     if game.now is None:
         return []
-    subject = "The latest rated champion" if game.has_unrated_champion else "The champion"
-    sentences = [f"{subject} {game.now.summary}."]
+    sentences = []
     if game.then is not None and game.then != game.now:
-        sentences.append(f"The win rate started at {100 * game.then.share:.0f} %.")
+        rates = f"from {100 * game.then.share:.0f} % to {100 * game.now.share:.0f} %"
+        sentences.append(f"Wins against the bundled net went {rates}.")
+    if game.now.is_weaker and game.change is not StrengthChange.BEHIND:
+        sentences.append("The bundled net is still stronger.")
+    if game.has_unrated_champion and game.new_champions:
+        sentences.append("The latest champion is not rated yet.")
     return sentences

@@ -1,6 +1,7 @@
 """Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -12,6 +13,7 @@ from rich.text import Text
 
 from managers.events.records import ActivityLine, short_digest
 from managers.report.diagnostics.advice import FROM_SCRATCH_HINT, build_advice, is_starting_from_scratch
+from managers.report.diagnostics.problems import LEARNING
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.learning.strength_text import describe_strength, format_champion_elo
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
@@ -54,9 +56,12 @@ def render_status_body(status: NodeStatus) -> RenderableType:
     """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
     parts: list[RenderableType] = [game_configs_table(status)]
     efficiency = status.gpu_efficiency
-    if efficiency is not None:
+    if efficiency is not None and not efficiency.needs_attention:  # otherwise the advice has it
         parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
-    pace_lines = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
+    games_by_pace = defaultdict[str, list[str]](list)
+    for game in status.games:
+        games_by_pace[game.pace].append(game.game)
+    pace_lines = [f"{', '.join(games)}: {pace}" for pace, games in games_by_pace.items() if pace]
     parts += [render_section("learning", pace_lines), render_section("expected", format_next_milestones(status))]
     parts.append(render_section("waiting", format_wait_reasons(status)))
     if status.jobs:
@@ -182,11 +187,12 @@ def _format_share(result: OpponentResult | AblationResult | BundledNetResult) ->
 
 
 def format_next_milestones(status: NodeStatus) -> list[str]:
-    """Format the next expected milestones, with one line per game."""
+    """Format the next expected milestones, with one line per game. A game whose work is stuck has no forecast."""
+    stuck_games = {wait.game for wait in status.waits if wait.is_trouble and wait.what in LEARNING}
     return [
         f"{game.game}: " + "; ".join(milestone.text for milestone in game.milestones)
         for game in status.games
-        if game.milestones
+        if game.milestones and game.game not in stuck_games
     ]
 
 
@@ -195,6 +201,8 @@ def format_wait_reasons(status: NodeStatus) -> list[str]:
     game_count_texts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
     lines = []
     for wait in status.waits:
+        if wait.is_trouble:  # the advice has it
+            continue
         # The leader counts only saved games, while the rest of the display includes those of running jobs.
         reason = (
             game_count_texts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why

@@ -9,12 +9,16 @@ from functools import cache
 from hashlib import sha256
 from math import log10
 
+from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
+from managers.deciders.decision import backoff_condition
 from managers.rental.ledger import GameUsage, Ledger, Rental, RentalEndCause, RentalPhase
 from managers.rental.plan_edits import grant_allowance
 from managers.rental.spending_history import SpendingHistory
 from managers.report.diagnostics.outages import STARTUP_S, MemberReachability, OutageDetector
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.summary.inputs import SummaryInputs
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
 from ringrift_core.config.schema import BOARD_TYPES, Settings
@@ -136,7 +140,15 @@ class Night:
         detector.update(0.0, view)
         outages = tuple(detector.update(STARTUP_S, view))
         status_inputs = StatusInputs(state, settings, self.now, games, running=True, uptime_s=NIGHT_S, pid=4242)
-        status = build_node_status(replace(status_inputs, conditions=outages))
+
+        registry = ConditionRegistry(lambda: self.now)
+        duties = DutyRegistry(registry, lambda: self.now, "owner")
+        LearningWatchdog(duties).update(LearningWatchdogInputs(state, settings, self.now, {}))
+        failures_max = settings.safety.max_consecutive_failures
+        waits = tuple(
+            filter(None, (backoff_condition(state, game, "training", self.now, failures_max) for game in games))
+        )
+        status = build_node_status(replace(status_inputs, conditions=(*outages, *registry.refresh()), waits=waits))
         return SummaryInputs(state, settings, status, self.ledger, self.spending)
 
 

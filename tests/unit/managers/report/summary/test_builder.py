@@ -92,6 +92,23 @@ def test_status_prints_an_outage_once(has_summary):
     assert output.get().count("No machine is accepting jobs") == 1
 
 
+def test_failing_jobs_are_printed_once_and_get_no_forecast():
+    inputs = nights.broken_training().inputs()
+    console = Console(width=500)
+    with console.capture() as output:
+        console.print(render_node_status(inputs.status.model_dump_json().encode(), build_summary(inputs)))
+    assert output.get().count("the loss is not a finite number") == 1
+    assert "next training starts" not in output.get()
+
+
+def test_a_plateau_ends_a_running_rental_unless_it_is_older_than_the_budget():
+    night = one_game(failed_tests=24)
+    night.spend(9.0, machines=2)
+    assert build_summary(night.inputs()).recommendation.command == "ringrift rent --end-all"
+    night.ledger = grant_allowance(night.ledger, 20, ["vast"], night.now)
+    assert build_summary(night.inputs()).games[0].trend == "unclear"
+
+
 def test_the_cost_follows_the_period():
     night = one_game()
     night.spend(18.0)
