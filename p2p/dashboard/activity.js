@@ -1,28 +1,18 @@
-// The lower part of Overview: what has happened recently, and when each recurring duty last succeeded.
+// The lower part of Overview: recent incidents, and when each recurring duty last succeeded.
 import { useAnswer } from './node.js';
 import { Ago, html } from './parts.js';
 import { capital, isKnown, num } from './words.js';
 
 export const INCIDENT_TYPES = ['CONDITION_RAISED', 'CONDITION_CLEARED', 'LEADER_CHANGED', 'NODE_RESTARTED'];
 const ROLLBACKS = ['champion_rolled_back', 'rollbacks_held'];
-const CHAMPION_CHANGES = ['champion_promoted', 'champion_rolled_back'];
 const EVENTS_MAX = 100;
-const OUTCOMES_SHOWN = 6;
+const ROLLBACKS_SHOWN = 6;
 const INCIDENTS_SHOWN = 6; // counted separately, so that neither kind displaces the other
 const GROUP_S = 60;
 
-/** A node remembers few outcomes, and none from before its start, so the current champions are added. */
-function listOutcomes(status) {
-  const outcomes = status.recent.filter((line) => ROLLBACKS.includes(line.event)
-    || (line.weight === 'outcome' && line.event !== 'recovered'));
-  const isListed = (game) => outcomes.some((line) => line.game === game && CHAMPION_CHANGES.includes(line.event));
-  const champions = status.games.filter(({ game, champion }) => champion && !isListed(game)).map(({ game, champion }) => ({
-    at: champion.since,
-    text: champion.kind === 'rollback' ? `${game}: rolled back to v${champion.version}`
-      : `${game}: v${champion.version} became champion`,
-  }));
-  const rows = outcomes.map(({ at, text, job }) => ({ at, text: capital(text), view: job && `jobs/${job}` }));
-  return [...champions, ...rows].sort((a, b) => a.at - b.at).slice(-OUTCOMES_SHOWN);
+function listRollbacks(status) {
+  const lines = status.recent.filter((line) => ROLLBACKS.includes(line.event)).slice(-ROLLBACKS_SHOWN);
+  return lines.map(({ at, game, text }) => ({ at, text: game ? `${game}: ${text}` : capital(text) }));
 }
 
 /** The same change on many machines within a minute is one row. */
@@ -38,16 +28,17 @@ function listIncidents(events) {
   return rows.slice(-INCIDENTS_SHOWN);
 }
 
-export function RecentEvents({ status }) {
+/** The list is folded, because the incidents that are still open are already shown as problems. */
+export function RecentIncidents({ status }) {
   const incidents = useAnswer(`events?types=${INCIDENT_TYPES}&weight=outcome,trouble&newest=1&limit=${EVENTS_MAX}`, 30);
-  const rows = [...listOutcomes(status), ...listIncidents(incidents.data?.events ?? [])].sort((a, b) => a.at - b.at).reverse();
+  const rows = [...listRollbacks(status), ...listIncidents(incidents.data?.events ?? [])].sort((a, b) => a.at - b.at).reverse();
   if (rows.length === 0) return null;
-  return html`<section class="panel pad">
-    <div class="head"><h2>Recent events</h2><a class="t f" href="#events">all events</a></div>
+  return html`<details class="panel pad incidents">
+    <summary>Recent incidents (${rows.length})</summary>
     <ul class="lately">${rows.map((row) => html`<li key=${row.at + row.text}><span class="t f"><${Ago} at=${row.at} /></span>
-      <span>${row.view ? html`<a href="#${row.view}">${row.text}</a>` : row.text}${row.similar > 0 && html` <span
+      <span>${row.text}${row.similar > 0 && html` <span
         class="t f">(${row.isPartial && 'at least '}${num(row.similar)} more like this)</span>`}</span></li>`)}</ul>
-  </section>`;
+  </details>`;
 }
 
 const isBroken = (duty) => duty.state === 'failing' || duty.state === 'overdue';

@@ -1,11 +1,12 @@
 // Who plays less than it should, and why? Machines that are running as expected are one line.
 import { useEffect, useMemo, useRef, useState } from './vendor/hooks.mjs';
 import { Act, Remedy, confirm } from './dialog.js';
+import { Money, StartingMachines, listStartingMachines } from './money.js';
 import { freshness, useAnswer } from './node.js';
 import { Ago, Bar, Head, Lead, Missing, Sign, html, useCalm } from './parts.js';
 import { record } from './recorded.js';
 import { ClusterUsage, MachineUsage, UsageCell } from './usage.js';
-import { capital, count, isKnown, num, percent, span } from './words.js';
+import { capital, count, isKnown, num, percent, plural, span } from './words.js';
 
 const MOST = 1000;
 const FIELDS = [
@@ -233,6 +234,8 @@ function copy(element) {
 }
 
 function sentence(nodes, expected, actual) {
+  const downCount = nodes.filter((node) => !node.alive).length;
+  if (downCount > 0 && !expected) return `${num(downCount)} of ${num(nodes.length)} machines ${plural(downCount, 'is', 'are')} down.`;
   const who = `${capital(count(nodes.length, 'machine'))} ${nodes.length === 1 ? 'is' : 'are'}`;
   if (expected) return `${who} running at ${percent(actual / expected)} of ${nodes.length === 1 ? 'its' : 'their'} expected speed.`;
   const played = sum(nodes, (it) => it.games_per_h ?? 0);
@@ -254,6 +257,8 @@ export function Machines({ place, status }) {
   const [text, setText] = useState(place[1] === ADD ? '' : (place[1] ?? ''));
   const [isOpen, open] = useState(false);
   const usage = useAnswer('usage', 10);
+  const costs = useAnswer('costs', 15).data;
+  const starting = listStartingMachines(costs);
   const nodes = useMemo(() => {
     const rows = new Map(Object.entries(usage.data?.nodes ?? {}));
     return (answer.data?.nodes ?? []).map((node) => ({ ...node, usage: rows.get(node.node_id) }));
@@ -278,9 +283,11 @@ export function Machines({ place, status }) {
   const groups = Map.groupBy(reasons, (it) => causesOf(it)[0].kind);
   const isGrouped = reasons.length > MANY && !wanted;
   const total = answer.data.total ?? nodes.length;
+  const sentences = [sentence(nodes, expected, actual), secondSentence(nodes, slow, expected - actual)];
+  if (starting.length > 0) sentences.unshift(`${capital(count(starting.length, 'rented machine is', 'rented machines are'))} starting.`);
   return html`
-    <${Lead} text=${sentence(nodes, expected, actual)}
-      second=${secondSentence(nodes, slow, expected - actual)} />
+    <${Lead} text=${sentences[0]} second=${sentences.slice(1).join(' ')} />
+    <${StartingMachines} machines=${starting} />
     <${Losses} losses=${lossesOf(slow)} expected=${expected} />
     ${nodes.length > 1 && html`<${Head} title=${`All ${num(total)}`}
       note="height: speed compared with the same hardware · outlined: explained below" />
@@ -306,6 +313,7 @@ export function Machines({ place, status }) {
     </table></section>
     ${(isOpen || wanted) && fine.length > ROWS && html`<p class="t f">Showing ${ROWS} of ${num(fine.length)}. Search to find the others.</p>`}
     ${usageNote && html`<p class="t f">${usageNote}</p>`}
+    <${Money} costs=${costs} efficiency=${status.data?.gpu_efficiency} />
     <${ClusterUsage} series=${usage.data?.mean} />
     ${!record && html`<${AddOne} status=${status.data} isAsked=${place[1] === ADD} />`}`;
 }

@@ -1,12 +1,11 @@
 // What rented machines cost, and what came of it. Nothing is shown where none were ever wanted.
 import { Act } from './dialog.js';
-import { useAnswer } from './node.js';
 import { Bar, html } from './parts.js';
 import { capital, count, isKnown, num, percent, span } from './words.js';
 
 const DOLLARS = new Intl.NumberFormat('en', { style: 'currency', currency: 'USD' });
 
-const dollars = (amount) => DOLLARS.format(amount);
+export const dollars = (amount) => DOLLARS.format(amount);
 
 /** The request that changes the budget. */
 const budget = (plan) => ({
@@ -32,10 +31,11 @@ function Spending({ costs }) {
   const { plan, machines } = costs;
   const rate = machines.length ? `, ${dollars(costs.dollars_per_hour)} per hour now` : '';
   return html`<section class="panel pad">
-    <h3>${dollars(costs.dollars)} of ${dollars(plan.budget_dollars)} spent${rate}</h3>
+    <h3>${dollars(costs.dollars)} of ${dollars(plan.budget_dollars)} spent in total${rate}</h3>
     <div class="spent"><${Bar} share=${costs.dollars / plan.budget_dollars} /></div>
     <p class="s">${isKnown(costs.lasts_h) ? `At this rate the budget lasts another ${span(costs.lasts_h * 3600)}.` : 'No machines are rented.'}
-      ${' '}${costs.waits}</p>
+    </p>
+    ${costs.waits && html`<p class="s">${capital(costs.waits).replace(/\.?$/, '.')}</p>`}
     ${costs.troubles.map((text) => html`<p class="bad">${text}</p>`)}
     <div class="acts">
       <${Act} request=${budget(plan)}>Change the budget</${Act}>
@@ -80,6 +80,26 @@ function Rented({ machines }) {
   </section>`;
 }
 
+const STARTING_STATES = { planned: 'Being ordered', requested: 'Waiting for the provider', starting: 'Starting' };
+const STARTING_ROWS_MAX = 20;
+
+/** The rented machines that are not members of the cluster yet. */
+export const listStartingMachines = (costs) => (costs?.machines ?? []).filter(({ phase }) => phase in STARTING_STATES);
+
+export function StartingMachines({ machines }) {
+  if (machines.length === 0) return null;
+  return html`<div class="head"><h2>Starting</h2>${machines.length > STARTING_ROWS_MAX
+      && html`<span class="t f">the first ${STARTING_ROWS_MAX} of ${num(machines.length)}</span>`}</div>
+    <section class="panel pad starting-machines"><table>
+      <thead><tr><th>Machine</th><th>Hardware</th><th>State</th><th class="r">Per hour</th></tr></thead>
+      <tbody>
+        ${machines.slice(0, STARTING_ROWS_MAX).map((machine) => html`<tr key=${machine.name}><td>${machine.node}</td>
+          <td>${machine.kind} at ${machine.provider}</td><td>${STARTING_STATES[machine.phase]}</td>
+          <td class="r nw">${dollars(machine.dollars_per_hour)}</td></tr>`)}
+      </tbody>
+    </table></section>`;
+}
+
 const WASTE = {
   starting: 'Machines starting',
   silent: 'Machines not responding',
@@ -112,14 +132,13 @@ function Efficiency({ efficiency }) {
   </section>`;
 }
 
-export function Money({ efficiency }) {
-  const costs = useAnswer('costs', 15).data;
+export function Money({ costs, efficiency }) {
   if (!costs || (costs.plan.budget_dollars === 0 && costs.dollars === 0)) return null;
-  return html`<div class="head"><h2>Money</h2></div>
+  return html`<div class="head"><h2>Rental</h2></div>
     <div class="${efficiency ? 'two' : 'three'} money">
       <${Spending} costs=${costs} />
       ${efficiency && html`<${Efficiency} efficiency=${efficiency} />`}
       ${costs.kinds.length > 0 && html`<${Bought} kinds=${costs.kinds} />`}
-      ${costs.machines.length > 0 && html`<${Rented} machines=${costs.machines} />`}
+      ${costs.machines.length > listStartingMachines(costs).length && html`<${Rented} machines=${costs.machines} />`}
     </div>`;
 }

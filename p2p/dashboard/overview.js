@@ -1,44 +1,47 @@
-// Is it getting stronger? What is wrong, and what does it cost?
+// What got stronger, what did it cost, and what comes next? `#overview/GAME` has the details of one game.
 import { useEffect, useState } from './vendor/hooks.mjs';
-import { Duties, RecentEvents } from './activity.js';
+import { Duties, RecentIncidents } from './activity.js';
 import { Board } from './board.js';
 import { EloChart, eloNeeded, referencePlayer } from './charts.js';
 import { Curves } from './curves.js';
-import { Remedy, Resume } from './dialog.js';
-import { Money } from './money.js';
+import { Remedy } from './dialog.js';
+import { GameGrid, Outcome, Trend } from './game_grid.js';
 import { now, useAnswer } from './node.js';
-import { Ago, Lead, Missing, Sign, html } from './parts.js';
+import { Ago, Head, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
-import { againstBundled, capital, clock, count, isKnown, listed, netRating, num, percent, span } from './words.js';
+import { PeriodChoice, Summary } from './summary.js';
+import { againstBundled, capital, clock, isKnown, netRating, num, percent, plural } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
-const STILL_S = 6 * 3600; // without a measured gain
-const MANY = 5; // boards, from which on the charts are small
+const CARDS_MAX = 3; // more games than this are shown as a grid
 const PLY_MS = 700; // of a game that is replayed
-const RANGES = [
-  [Infinity, 'All time'],
-  [24, '24 hours'],
-  [168, '7 days'],
-  [720, '30 days'],
-];
+
+/** The problems that the next step does not already state. A rollback is only in the headline of the advice. */
+function listOtherProblems(advice, summary) {
+  if (!advice) return [];
+  const { id, text, second } = advice.headline;
+  const rollback = { id, text, level: 'warn', why: second, remedy: { label: 'View models', view: 'models' } };
+  const rows = id.startsWith('rollback') ? [rollback, ...advice.advice] : advice.advice;
+  return rows.filter((row) => !summary?.recommendation.covered_advice.includes(row.id));
+}
 
 /** What is wrong, the worst first, each with its cost and one button. */
-function Troubles({ advice }) {
+function Troubles({ problems, more = 0 }) {
   const [isOpen, open] = useState(false);
-  const shown = isOpen ? advice.advice : advice.advice.slice(0, SHOWN);
-  const hidden = advice.advice.length - shown.length + (advice.more ?? 0);
-  if (advice.advice.length === 0) return null;
+  const shown = isOpen ? problems : problems.slice(0, SHOWN);
+  const hidden = problems.length - shown.length + more;
+  if (problems.length === 0) return null;
   return html`<section class="panel todo" aria-label="Problems, and what to do">
     <ul>
       ${shown.map(
-        (it, index) => html`<li key=${it.id}>
+        (it) => html`<li key=${it.id}>
           <${Sign} level=${it.level} />
           <h2>${it.text}</h2>
           <p class="why">${it.why}</p>
           <span class="cost">${it.cost}</span>
-          <span class="do"><${Remedy} remedy=${it.remedy} about=${it.why} kind=${index ? '' : 'p'} /></span>
+          <span class="do"><${Remedy} remedy=${it.remedy} about=${it.why} /></span>
         </li>`,
       )}
     </ul>
@@ -56,19 +59,6 @@ function historyOf(game, models) {
     .sort((a, b) => a.from - b.from);
   const failed = nets.filter((it) => !it.reigns?.length && it.status === 'not passed');
   return { reigns, failed };
-}
-
-/** What came of the latest champion: a gain, or none for long. */
-function Gain({ champion, reigns }) {
-  const ageS = now() - (champion.plateau_since ?? champion.since);
-  if (ageS > STILL_S) return html`<span class="t bad">no gain for ${span(ageS)}</span>`;
-  // Unrated champions are missing from `reigns`, and the distance from a bound is unknown.
-  const isMeasured = reigns.length > 1 && reigns.at(-1).sha256 === champion.sha256
-    && reigns.at(-2).until === reigns.at(-1).from && !reigns.slice(-2).some((reign) => reign.elo_bound);
-  const isNoise = champion.kind !== 'gate' && champion.improved_at !== champion.since;
-  const gain = isMeasured && !isNoise ? Math.round(reigns.at(-1).elo - reigns.at(-2).elo) : null;
-  return html`<span class="t s">${gain === null ? '' : `${gain < 0 ? '−' : '+'}${Math.abs(gain)} Elo, `}<${Ago}
-    at=${champion.since} /></span>`;
 }
 
 /** Which of the four steps to the next champion a board is in. */
@@ -112,27 +102,28 @@ function strengthDetails(champion) {
   return parts.join(', ');
 }
 
-function GameCard({ game, history, sinceS, heightElo, isSmall }) {
+function GameCard({ game, result, history, sinceS, heightElo }) {
   const { champion } = game;
   const verdict = game.milestones.find((it) => it.what === 'verdict' && isKnown(it.in_s_low));
   const next = verdict && { from: verdict.in_s_low, until: verdict.in_s_high ?? verdict.in_s_low };
   return html`<article class="panel game">
-    <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${champion && html`<${Gain}
-      champion=${champion} reigns=${history.reigns} />`}</div>
+    <div class="head"><h3><a href="#models/${game.game}">${game.game}</a></h3>${result && html`<${Trend} game=${result} />`}</div>
     ${champion
       ? html`<div class="big"><strong>${strengthTitle(champion.vs_bundled)}</strong>
             <a class="f" href="#models/${champion.sha256}">v${champion.version}</a>
-            ${!isSmall && html`<a class="b" href="#games/new/against/${game.game}/champion"
-              aria-label="Play against ${game.game} v${champion.version}">Play</a>`}</div>
+            <span class="t f"><${Ago} at=${champion.since} /></span>
+            <a class="b" href="#games/new/against/${game.game}/champion"
+              aria-label="Play against ${game.game} v${champion.version}">Play</a></div>
           <p class="s">${strengthDetails(champion)}</p>
+          ${result && html`<${Outcome} game=${result} showsStart />`}
           <${EloChart} game=${game.game} reference=${referencePlayer(game)}
             ...${history} next=${next} sinceS=${sinceS} heightElo=${heightElo}
-            height=${isSmall ? 112 : 176} empty=${isKnown(champion.elo) ? 'No rating in this period'
+            empty=${isKnown(champion.elo) ? 'No rating in this period'
               : 'Appears when a champion is rated'} />`
       : html`<div class="big"><strong class="f">No champion yet</strong></div>`}
     ${game.step && html`<${Steps} step=${game.step} />`}
-    <p class="next"><${Doing} game=${game} />${!isSmall && html`<br /><span
-      class="s">${forecast(game)}</span>`}</p>
+    <p class="next"><${Doing} game=${game} /><br /><span
+      class="s">${forecast(game)}</span></p>
   </article>`;
 }
 
@@ -185,16 +176,21 @@ function isSafeToStop({ node_id: node, voters, missing_voters: missing = [], pee
   return !voters.includes(node) || (voters.length === 1 && peers.length === 0) || 2 * others.length > voters.length;
 }
 
+function findReasonToKeepRunning(status, summary) {
+  if (!isSafeToStop(status)) return 'the cluster needs its vote';
+  return ['starting', 'running', 'ending'].includes(summary?.cost.stage) ? 'machines are rented' : '';
+}
+
 /** What a newcomer sees while there is no champion. */
-const FirstMinutes = ({ games, mayStop }) => html`<div class="two lower start">
+const FirstMinutes = ({ games, reasonToKeepRunning }) => html`<div class="two lower start">
   <section class="panel pad">
     <h2>What is happening now</h2>
     ${games.map((game) => html`<div class="first"><h3>${game.game}</h3>${game.step && html`<${Steps} step=${game.step}
       />`}<p class="next"><${Doing} game=${game} /></p>
       <ul class="s">${game.milestones.map((it) => html`<li>${capital(it.text)}</li>`)}</ul></div>`)}
     <p>The machines play against themselves and learn from these games. Then a new net has to beat the heuristic, and the search without a net, in a gauntlet. The first net that wins becomes champion.</p>
-    ${!record && html`<p class="s">${mayStop ? 'You can close this page and stop the node at any time. It continues where it left off.'
-      : 'You can close this page, but keep this node running: the cluster needs its vote.'}</p>
+    ${!record && html`<p class="s">${!reasonToKeepRunning ? 'You can close this page and stop the node at any time. It continues where it left off.'
+      : `You can close this page, but keep this node running: ${reasonToKeepRunning}.`}</p>
       <div class="acts"><a class="b p" href="#games/learn">Learn the game while you wait</a><a class="b"
         href="#games/new">Play a game</a><a class="b"
         href="#machines/+">Add a machine</a></div>`}
@@ -202,65 +198,79 @@ const FirstMinutes = ({ games, mayStop }) => html`<div class="two lower start">
   <${LiveBoard} otherwise=${html`<${LatestGame} />`} />
 </div>`;
 
-/** A headline for nodes that have no advice. */
-function ownHeadline(games) {
-  const champions = games.filter((it) => it.champion).sort((a, b) => b.champion.since - a.champion.since);
-  if (champions.length === 0) return `No champion yet. ${capital(count(games.length, 'board'))} in training.`;
-  const { game, champion } = champions[0];
-  return `Newest champion: ${game} v${champion.version}, Elo ${netRating(champion)}.`;
+/** A card with an Elo chart for each of a few games. The charts cover the period of the summary. */
+function GameCards({ games, summary }) {
+  const models = useAnswer(games.length === 1 ? `models?game=${games[0].game}` : 'models', 20);
+  const results = summary?.games.length > 1 ? summary.games : []; // the top of the page has those of a single game
+  const since = summary?.since ?? 0;
+  const histories = games.map(({ game }) => historyOf(game, models.data?.models ?? []));
+  const eloRanges = histories.map(({ reigns, failed }, index) => eloNeeded([
+    ...reigns.filter((reign) => (reign.until ?? Infinity) > since),
+    ...failed.filter((net) => net.at > since),
+    ...(since ? [] : [referencePlayer(games[index])]),
+  ]));
+  const heightElo = Math.max(120, 1.08 * Math.max(...eloRanges));
+  const hasRatedRejects = histories.some(({ failed }) => failed.some((net) => isKnown(net.elo)));
+  return html`<${Head} title="Strength">
+      <span class="t f legend"><span><b class="accent">◆</b> champion</span> ${hasRatedRejects
+        && html`<span>○ did not pass</span>`} <span>▮ next result</span> <span>bands and bars: 95% interval</span></span>
+    <//>
+    ${models.error && !models.data && html`<${Missing} what="the nets" answer=${models} />`}
+    <div class="three">
+      ${games.map((game, index) => html`<${GameCard} key=${game.game} game=${game} history=${histories[index]}
+        result=${results.find((row) => row.game === game.game)} sinceS=${since ? now() - since : Infinity}
+        heightElo=${heightElo} />`)}
+    </div>`;
 }
 
-export function Overview({ status, advice }) {
-  const [range, setRange] = useState(RANGES[0][0]);
-  const models = useAnswer('models', 20);
+/** What a cell of the grid leads to. */
+function GameDetails({ game, summary, status, children }) {
+  useEffect(() => {
+    scrollTo(0, 0);
+    document.querySelector('main').focus({ preventScroll: true });
+  }, []);
+  return html`<p><a class="s" href="#overview">← All games</a></p>
+    <div class="summary-lead"><${Lead} text=${game.game} second=${game.pace} />${children}</div>
+    <${GameCards} games=${[game]} summary=${summary} />
+    <${Curves} games=${[game.game]} status=${status} />`;
+}
+
+/** Leads to the problems, which the grid pushes off the first screen. */
+const ProblemsLink = ({ count }) => count > 0 && html`<button
+  onClick=${() => document.querySelector('.todo').scrollIntoView()}>${num(count)} ${plural(count, 'problem')} listed below</button>`;
+
+export function Overview({ place, status, advice }) {
+  const [period, setPeriod] = useState('budget');
+  const defaultAnswer = useAnswer('summary');
+  const chosenAnswer = useAnswer(period === 'budget' ? null : `summary?period=${period}`);
+  const answer = period === 'budget' ? defaultAnswer : chosenAnswer;
+  // The default stays while another period is loading, so that the list of periods keeps the focus.
+  const summary = answer.data ?? (answer.error ? undefined : defaultAnswer.data);
+  const periodChoice = summary && html`<${PeriodChoice} defaultSummary=${defaultAnswer.data ?? summary} period=${period}
+    onChange=${setPeriod} />`;
   const { data } = status;
-  if (!data) return html`${advice.data && html`<${Lead} text=${advice.data.headline.text}
-    second=${advice.data.headline.second} />`}<${Missing} what="the status" answer=${status} />`;
-  const headline = advice.data?.headline ?? { text: advice.error ? ownHeadline(data.games) : '\u00a0', second: '' };
-  const isFirst = data.games.every((it) => it.champion === null);
-  const sinceS = range * 3600;
-  const names = data.games.map((it) => it.game);
-  const histories = Object.fromEntries(data.games.map((it) => [it.game, historyOf(it.game,
-    models.data?.models ?? [])]));
-  const inRange = (game) => {
-    const { reigns, failed } = histories[game.game];
-    const from = now() - sinceS;
-    return [...reigns.filter((it) => (it.until ?? Infinity) > from), ...failed.filter((it) => it.at > from),
-      ...(range === Infinity ? [referencePlayer(game)] : [])];
-  };
-  const heightElo = Math.max(120, ...data.games.map((it) => eloNeeded(inRange(it)) * 1.08));
-  const hasRatedRejects = Object.values(histories).some(({ failed }) => failed.some((net) => isKnown(net.elo)));
-  const activity = html`<${RecentEvents} status=${data} /><${Duties} status=${data} />`;
-  const isSmall = data.games.length >= MANY;
-  const games = isSmall ? [...data.games].sort((a, b) => (a.champion?.since ?? 0) - (b.champion?.since ?? 0))
-    : data.games;
-  // The advice is polled separately, so its count of games would differ from the one below.
-  const title = isFirst && headline.id === 'beginning' ? `No champion yet for ${listed(names)}.` : headline.text;
-  return html`
-    <${Lead} text=${title} second=${headline.second} />
-    <div class="resume"><${Resume} status=${data} /></div>
-    ${advice.data && html`<${Troubles} advice=${advice.data} />`}
-    ${isFirst
-      ? html`<${FirstMinutes} games=${data.games} mayStop=${isSafeToStop(data)}
-        /><${Curves} games=${names} status=${data} /><${Money} efficiency=${data.gpu_efficiency} />
-          <div class="two lower">${activity}</div>`
-      : html`<div class="head">
-            <h2>Strength</h2>
-            <span class="t f legend"><span><b
-              class="accent">◆</b> champion</span> ${hasRatedRejects && html`<span>○ did not pass</span>`} <span>▮ next result</span> <span>bands and bars: 95% interval</span></span>
-            <select class="b" aria-label="Time shown" value=${range}
-              onChange=${(event) => setRange(Number(event.target.value))}>
-              ${RANGES.map(([hours, name]) => html`<option value=${hours}>${name}</option>`)}
-            </select>
-          </div>
-          ${models.error && !models.data && html`<${Missing} what="the nets" answer=${models} />`}
-          <div class=${isSmall ? 'four' : 'three'}>
-            ${games.map((game) => html`<${GameCard} key=${game.game} game=${game} history=${histories[game.game]}
-              sinceS=${sinceS} heightElo=${heightElo} isSmall=${isSmall} />`)}
-          </div>
-          <${Curves} games=${names} status=${data} />
-          <${Money} efficiency=${data.gpu_efficiency} />
-          <div class="two lower"><div class="stack">${activity}</div><${LiveBoard} otherwise=${html`<${LatestGame} />`} /></div>`}
-  `;
-}
+  const chosenGame = data?.games.find(({ game }) => game === place[1]);
+  if (chosenGame) return html`<${GameDetails} game=${chosenGame} summary=${summary} status=${data}>${periodChoice}<//>`;
+  if (!summary && !answer.error) return html`<${Missing} what="the summary" answer=${answer} />`;
 
+  const headline = advice.data?.headline;
+  const problems = listOtherProblems(advice.data, summary);
+  const hasGrid = summary?.games.length > CARDS_MAX;
+  const top = summary
+    ? html`<${Summary} summary=${summary} forecast=${headline?.id === 'beginning' && headline.second}
+        note=${hasGrid && html`<${ProblemsLink} count=${problems.length} />`}>${periodChoice}<//>`
+    : html`<h1 class="vh">Overview</h1><${Missing} what="the summary" answer=${answer} />`;
+  if (!data) return html`${top}<${Missing} what="the status" answer=${status} />`;
+
+  const isFirst = data.games.every((game) => !game.champion);
+  const activity = html`<${Duties} status=${data} /><${RecentIncidents} status=${data} />`;
+  return html`${top}
+    ${advice.data?.hints?.map((hint) => html`<p class="s advice-hint">${hint}</p>`)}
+    ${hasGrid && html`<${GameGrid} summary=${summary} status=${data} />`}
+    <${Troubles} problems=${problems} more=${advice.data?.more} />
+    ${isFirst && html`<${FirstMinutes} games=${hasGrid ? [] : data.games} reasonToKeepRunning=${findReasonToKeepRunning(data, summary)} />`}
+    ${!isFirst && !hasGrid && html`<${GameCards} games=${data.games} summary=${summary} />`}
+    ${!hasGrid && html`<${Curves} games=${data.games.map(({ game }) => game)} status=${data} />`}
+    <div class="two lower">${!isFirst && html`<${LiveBoard} otherwise=${html`<${LatestGame} />`} />`}
+      <div class="stack">${activity}</div></div>`;
+}

@@ -2,6 +2,8 @@
 import { now } from './node.js';
 
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+// Halves are rounded as in the sentences of the node, so that 125 of 200 is 62% everywhere.
+const PERCENT = new Intl.NumberFormat('en', { maximumFractionDigits: 0, roundingMode: 'halfEven', signDisplay: 'negative' });
 const SMALL = ['no', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', 'ten', 'eleven', 'twelve'];
 const DAY_S = 86400;
 const TIME = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit' });
@@ -10,7 +12,7 @@ const EXACT = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle:
 
 export const isKnown = (value) => value !== null && value !== undefined;
 export const num = (value) => (isKnown(value) ? WHOLE.format(value) : 'unknown');
-export const percent = (share) => (isKnown(share) ? `${Math.round(share * 100)}%` : 'unknown');
+export const percent = (share) => (isKnown(share) ? `${PERCENT.format(share * 100)}%` : 'unknown');
 /** Elo, without a thousands separator. */
 export const elo = (value) => (isKnown(value) ? String(Math.round(value)) : 'unknown');
 export const rating = (value, margin) => `${elo(value)}${isKnown(margin) ? `\u00a0±\u00a0${num(margin)}` : ''}`;

@@ -30,6 +30,8 @@ from managers.report.status_records import (
     NodeStatus,
     PredictedMilestone,
 )  # fmt: skip
+from managers.report.summary.builder import build_summary
+from managers.state.records.learners import NetStatus
 from p2p.api.schemas.responses import (
     ClusterUsageResponse,
     EventsResponse,
@@ -49,6 +51,7 @@ from p2p.api.schemas.responses import (
 )  # fmt: skip
 from ringrift_core.config.rental_section import RentalPlan
 from tests.support.builders.champion_ratings import RESULT
+from tests.support.builders.nights import Night
 from tests.support.builders.run_history import build_example_curves
 from tests.support.nodes.fake_facade import FakeFacade
 
@@ -189,6 +192,19 @@ class FakeCluster:
             ),
         )  # fmt: skip
         return Advice(at=self.now, headline=head, advice=troubles, more=0)
+
+    def on_summary(self, _name: str, query: Query) -> BaseModel:
+        """The summary of a night in which these games gained, unless the cluster is empty."""
+        night = Night(self.now)
+        for game in self.games:
+            if self.is_empty:
+                night.add_net(game, 1, NetStatus.CANDIDATE)
+            else:
+                night.promote(game, 1, wins=30)
+                night.promote(game, 8, wins=RESULT.wins)
+        night.spend(21.5, machines=2)
+        night.ledger = None if self.is_empty else night.ledger.model_copy(update={"allowance": None})
+        return build_summary(night.inputs(), query.get("period", "budget"))
 
     # ---- status ----
 

@@ -1,22 +1,25 @@
-"""`python -m tests.browser.pictures URL`: makes the pictures of the dashboard in docs/images from a running node.
+"""`python -m tests.browser.pictures [URL]`: makes the pictures of the dashboard in docs/images.
 
-The overview shows prepared answers, because a cluster needs days to fill its charts.
+The overview shows a made-up night. The game comes from the node at URL.
 """
 
 import asyncio
 import base64
 import sys
+import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from p2p.cli.report.command import report
 from tests.browser.chromium import Page, chromium
 from tests.browser.fake_experiments import add_experiments
+from tests.browser.night_cluster import NightCluster
 from tests.browser.server import fake_server
+from tests.support.builders.nights import spent_budget
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 SIZE = (1280, 900)
-OVERVIEW_SIZE = (1280, 1135)
+OVERVIEW_SIZE = (1280, 800)
 QUALITY = 80
 BYTES_MAX = 150_000
 CHOICES = 4  # that the search looked at, at least
@@ -40,12 +43,23 @@ async def save(page: Page, name: str) -> None:
     (IMAGES / f"{name}.webp").write_bytes(content)
 
 
-async def main(url: str) -> None:
-    """Write all pictures."""
+async def main(url: str | None = None) -> None:
+    """Write the pictures with made-up data and, given a node, that of a game."""
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        page_file = Path(folder) / "run.html"
-        await asyncio.to_thread(report, page_file, url)
         async with fake_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
+            add_experiments(prepared.cluster)
+            await page.look(*SIZE)
+            await page.open(f"{prepared.url}#experiments/4")
+            await save(page, "experiments")
+            prepared.cluster = NightCluster(spent_budget(time.time()))
+            await page.look(*OVERVIEW_SIZE)
+            await page.open(prepared.url)
+            await save(page, "dashboard")
+            if url is None:
+                return
+
+            page_file = Path(folder) / "run.html"
+            await asyncio.to_thread(report, page_file, url)
             await page.look(*SIZE)
             await page.open(page_file.as_uri())
             place = await page.js(PLY)
@@ -53,13 +67,7 @@ async def main(url: str) -> None:
             await page.js(f"location.hash = '{place}'")
             await page.until("document.querySelector('.cand')")
             await save(page, "game")
-            add_experiments(prepared.cluster)
-            await page.open(f"{prepared.url}#experiments/4")
-            await save(page, "experiments")
-            await page.look(*OVERVIEW_SIZE)
-            await page.open(prepared.url)
-            await save(page, "dashboard")
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1]))
+    asyncio.run(main(*sys.argv[1:]))

@@ -94,7 +94,7 @@ def test_nothing_is_cut_off_and_all_can_be_read_in_every_size_light_and_dark():
 
 async def change_budget(page: Page) -> None:
     """Write another budget for rented machines."""
-    await go(page, "overview")
+    await go(page, "machines")
     await page.until(BUDGET)
     await page.js(f"{BUDGET}.focus()")
     await page.press("Enter")
@@ -112,7 +112,7 @@ def test_every_action_has_its_keys():
         await page.press("2")
         await page.until("document.querySelector('.rows')")
         await page.press("/", *"node-007")
-        await page.until("document.querySelectorAll('tbody tr').length === 2")
+        await page.until("document.querySelectorAll('.machines tbody tr').length === 2")
         await page.press("Tab", "Enter")
         await page.until("document.querySelector('dialog[open] .facts')")
         await page.press("Enter")  # drain
@@ -162,7 +162,7 @@ def test_a_machine_that_its_owner_has_paused_needs_no_look_and_can_be_resumed():
         await page.until("document.querySelector('.rows')")
         assert not await page.js("document.querySelector('.rows').innerText.includes('node-009')")
         await page.press("/", *"node-009")
-        await page.until("document.querySelectorAll('tbody tr').length === 2")
+        await page.until("document.querySelectorAll('.machines tbody tr').length === 2")
         await page.press("Tab", "Enter")
         await page.until("document.querySelector('dialog[open] .acts')?.innerText.includes('Resume')")
         await page.press("Escape")

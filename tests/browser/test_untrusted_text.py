@@ -23,7 +23,7 @@ TEXTS = (
 )
 TOLD = {  # fields with words of others; all others are names of ours, by which the page finds things
     "node", "node_id", "name", "why", "reason", "second", "says", "cost", "unfit", "hardware", "progress", "label",
-    "text", "arch", "last_error", "source",
+    "text", "arch", "last_error", "detail", "source",
 }  # fmt: skip
 NOTATION = ("/games", "/play", "/lessons", "/models")  # where a `text` is a ply
 

@@ -114,16 +114,17 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
     async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.cluster, prepared.changed = FakeCluster(machines=3), after_the_demo
         await page.open(prepared.url)
-        await shows(page, "hex8_2p: v6 became champion")
-        for text in ("of the paid GPU time reached training", "Games not counted (bottleneck)\t28%"):
-            await shows(page, text)
+        await shows(page, "3 of 3 games got stronger.")
         assert "Resolved" not in await page.js(MAIN)
         await follow(page, "Play", "games/new/against/hex8_2p/champion")
         await go(page, "machines/+")
         await shows(page, "running at 95% of their expected speed.")
+        for text in ("of the paid GPU time reached training", "Games not counted (bottleneck)\t28%"):
+            await shows(page, text)
         shown = await page.js(MAIN)
         for text in ("One machine has not been measured yet.", "only votes", "Add another machine"):
             assert text in shown
+        shown = shown.replace(await page.js("document.querySelector('.money').innerText"), "")
         assert [it for it in ("unknown", "Needs attention") if it in shown] == []
         assert "\n0%" not in shown.partition("Average use")[0]  # the axes of its charts begin at 0%
         prepared.is_silent = True

@@ -118,7 +118,7 @@ class DashboardSession:
         await self.next_progress()
         self.limit("goes_on_after_kill_s", round(monotonic() - killed, 2), GOES_ON_S)
         await self.go("overview")
-        if "No majority" in str(await self.page.js("document.querySelector('h1').innerText")):
+        if "No majority" in str(await self.page.js("document.querySelector('.next-step').innerText")):
             self.faults.append("two of three nodes are said to be no majority")
         start(self.cluster, leader)
 
