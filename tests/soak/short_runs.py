@@ -36,6 +36,7 @@ ON_LOOPBACK = (
     "tests.soak.measurements.month_old_node FOLDER 10",
     "tests.soak.measurements.shared_training FOLDER --pairs 1",
     "tests.soak.measurements.simulated_gpu_node FOLDER --game hex8_2p --minutes 0.1 --set node.cores=1",
+    "tests.soak.measurements.summary_cost",
     "tests.soak.node_soak --minutes 0.5 --clients 20",
     "tests.soak.peer_lists FOLDER --every 24",
     "tests.soak.planted_problems FOLDER --cause disk",

@@ -5,8 +5,9 @@ an hour on a large one. docs/design/rental.md explains the rules.
 """
 
 from collections.abc import Iterable, Sequence
-from math import sqrt
+from math import inf, sqrt
 
+from managers.deciders.learning.net_history_cache import cache_until_nets_change
 from managers.state.records.adopted_nets import list_reigns_since_adoption
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import Learner, NetRecord, NetStatus, Reign
@@ -71,30 +72,33 @@ def find_confirmed_gains(learner: Learner) -> list[Reign]:
     return gains
 
 
+@cache_until_nets_change
 def count_plateau_tests(learner: Learner) -> float:
     """Count the tests that have failed since the game last made progress. A near miss counts as half a test."""
-    return _count_failed_tests(learner, _list_nets_after(learner, _find_last_progress(learner)))
+    return _count_failed_tests(learner, _list_plateau_nets(learner))
 
 
+@cache_until_nets_change
 def has_levelled_off(learner: Learner) -> bool:
     """Whether nets of the present size have stopped gaining."""
     player = learner.nets.get(learner.player or "")
     if player is None:
         return False
-    nets = _list_nets_after(learner, _find_last_progress(learner))
+    nets = _list_plateau_nets(learner)
     return _have_had_their_turn(learner, [net for net in nets if net.arch == player.arch])
 
 
+@cache_until_nets_change
 def find_stall_time(learner: Learner, *, can_grow: bool) -> float | None:
     """Return the time since which STALLED_TESTS nets have been trained and tested in vain.
 
     Return None if the game may still gain, which includes that a larger net has yet to have its turn.
     """
     best = _find_last_progress(learner)
-    nets = _list_nets_after(learner, best)
+    nets = _list_plateau_nets(learner)
     if _count_failed_tests(learner, nets) < STALLED_TESTS:
         return None
-    if _count_samples(learner, nets) < STALLED_SHARE * _count_samples(learner, learner.nets.values()):
+    if _count_samples(learner, nets) < STALLED_SHARE * _count_all_samples(learner):
         return None
 
     # The smallest nets can become a first champion, so without one there is no point in waiting for a larger net.
@@ -142,10 +146,12 @@ def _find_last_progress(learner: Learner) -> NetRecord | None:
     return learner.nets.get(reigns[index].sha256)
 
 
-def _list_nets_after(learner: Learner, start: NetRecord | None) -> list[NetRecord]:
-    """List the nets that the cluster has trained after `start`, or all of them if that is None."""
-    trained = [net for net in learner.nets.values() if net.job is not None]
-    return trained if start is None else [net for net in trained if net.at > start.at]
+@cache_until_nets_change
+def _list_plateau_nets(learner: Learner) -> Sequence[NetRecord]:
+    """List the nets that the cluster has trained since the game last made progress, or all if it never did."""
+    start = _find_last_progress(learner)
+    start_at = -inf if start is None else start.at
+    return [net for net in learner.nets.values() if net.at > start_at and net.job is not None]
 
 
 def _have_had_their_turn(learner: Learner, nets: Sequence[NetRecord]) -> bool:
@@ -153,7 +159,7 @@ def _have_had_their_turn(learner: Learner, nets: Sequence[NetRecord]) -> bool:
     if _count_failed_tests(learner, nets) < FAILED_TESTS:
         return False
     relative_size = count_parameters(learner.game, nets[0].arch) / count_parameters(learner.game, "nano")
-    total_samples = _count_samples(learner, learner.nets.values())
+    total_samples = _count_all_samples(learner)
     needed_samples = max(PLATEAU_SAMPLES * min(1.0, relative_size), LEVELLED_OFF_SHARE * total_samples)
     return _count_samples(learner, nets) >= needed_samples
 
@@ -170,6 +176,11 @@ def _count_failed_tests(learner: Learner, nets: Iterable[NetRecord]) -> float:
         is_near_miss = net.status is NetStatus.NOT_PASSED and (net.champion_share or 0.0) >= near_miss_share
         count += 0.5 if is_near_miss else 1.0
     return count
+
+
+@cache_until_nets_change
+def _count_all_samples(learner: Learner) -> int:
+    return _count_samples(learner, learner.nets.values())
 
 
 def _count_samples(learner: Learner, nets: Iterable[NetRecord]) -> int:
