@@ -150,7 +150,9 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         allowance = None if inputs.ledger is None else inputs.ledger.allowance
         amount = f"{allowance.dollars:g}" if gaining and allowance is not None else "DOLLARS"
         command = f"ringrift rent --budget {amount}"
-        if status.running and has_schedulable_workers(status):
+        if not status.running:  # a start with the same amount would count as a restart, and renew nothing
+            details.append("Start the node first.")
+        elif has_schedulable_workers(status):
             details.append("Until then, only your own machines are training.")
     elif not status.running:
         text = f"Start the node again: {reason}."
