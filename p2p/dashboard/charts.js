@@ -52,7 +52,7 @@ export function EloChart({ game, reference, reigns, failed, next, sinceS, height
     <path class="line"
       d=${shown.map((it, index) => `${index ? 'V' : `M${x(it.from)} `}${y(it.elo)}H${x(it.until ?? end)}`).join('')} />
     ${shown.map((it) => html`<${Diamond} x=${x(it.from)} y=${y(it.elo)} />`)}`;
-  return html`<${Plot} key=${sinceS} points=${points} whole=${[from, from + 1.125 * lengthS]} label=${label} draw=${draw}
+  return html`<${Plot} points=${points} whole=${[from, from + 1.125 * lengthS]} label=${label} draw=${draw}
     also=${isAll ? [reference.elo] : []} tall=${heightElo} height=${height} />`;
 }
 

@@ -217,7 +217,7 @@ function GameCards({ games, summary }) {
     <//>
     ${models.error && !models.data && html`<${Missing} what="the nets" answer=${models} />`}
     <div class="three">
-      ${games.map((game, index) => html`<${GameCard} key=${game.game} game=${game} history=${histories[index]}
+      ${games.map((game, index) => html`<${GameCard} key="${game.game} ${summary?.period}" game=${game} history=${histories[index]}
         result=${results.find((row) => row.game === game.game)} sinceS=${since ? now() - since : Infinity}
         heightElo=${heightElo} />`)}
     </div>`;
