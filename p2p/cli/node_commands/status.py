@@ -53,11 +53,14 @@ def status(
 
     def render(content: bytes) -> "RenderableType":
         from managers.report.summary.records import ClusterSummary
-        from p2p.cli.views.summary import render_summary
+        from p2p.cli.views.summary import add_target_option, render_summary
 
         if only_summary:
-            return render_summary(parse_response(ClusterSummary, content))
-        return render_node_status(content, _fetch_summary(node, summary_path))
+            return render_summary(add_target_option(parse_response(ClusterSummary, content), url, data_dir))
+        summary = _fetch_summary(node, summary_path)
+        if summary is not None:
+            summary = add_target_option(summary, url, data_dir)
+        return render_node_status(content, summary)
 
     if watch:
         watch_status(node, render, WATCH_S, as_json=as_json, path=path)

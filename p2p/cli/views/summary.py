@@ -1,5 +1,8 @@
 """Renders the summary of a period for a terminal: three answers, then a row for each game."""
 
+import shlex
+from pathlib import Path
+
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
@@ -10,6 +13,19 @@ from p2p.cli.views.responsive_table import TerminalTable
 
 WIN_RATE_NOTE = "Wins are against the bundled net, with 95 % intervals; an equal net wins 1 in 2, 3 or 4, by players."
 COST_NOTE = "The cost is split by each game's time on rented machines."
+
+
+def add_target_option(summary: ClusterSummary, url: str | None, data_dir: Path | None) -> ClusterSummary:
+    """Add the user's --url or --data-dir to the recommended command.
+
+    Without that option, the command could reach another node, and `rent` could start a new cluster.
+    """
+    recommendation = summary.recommendation
+    if not recommendation.command or (url is None and data_dir is None):
+        return summary
+    option = ("--data-dir", str(data_dir)) if url is None else ("--url", url)
+    recommendation = recommendation.model_copy(update={"command": f"{recommendation.command} {shlex.join(option)}"})
+    return summary.model_copy(update={"recommendation": recommendation})
 
 
 def render_summary(summary: ClusterSummary) -> RenderableType:

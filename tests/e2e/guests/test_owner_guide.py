@@ -107,7 +107,11 @@ def follow_guide(commands, market):
         assert read_owner_ledger().unspent_dollars == pytest.approx(20, abs=1)
         run_command(end_all)
         assert not market.existing()
+        assert "ringrift rent --budget DOLLARS --data-dir data" in " ".join(run_command(status).split())
         run_command(backup)
+
+    stopped_node_summary = " ".join(run_command(report).split())
+    assert f"ringrift rent --budget DOLLARS --data-dir {DATA.absolute()}" in stopped_node_summary
     check_served_moves(serve)
 
 
