@@ -18,15 +18,13 @@ import pytest
 from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
 from managers.machine.node_folder import NodeFolder
-from managers.rental.ledger import RentalPhase
 from managers.rental.ledger_storage import read_ledger
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.market import Host
 from tests.clouds.provider_server import KEY
 from tests.e2e.programs.loopback_rental import PROGRAM, SETTINGS
-from tests.soak.harness.rented_machines import RentedMachines
-from tests.soak.rented_budget import SelfEndingHosts
+from tests.soak.rented_budget import ComputingMachines, SelfEndingHosts
 from tests.support.system.waiting import DEADLINE_S, wait_until
 from tests.tidy import ROOT
 
@@ -38,11 +36,11 @@ DATA = Path("data")
 def test_the_guide_leads_from_a_budget_to_moves_in_the_web_game(tmp_path, monkeypatch):
     async def run():
         hosts = [Host(f"host-{number}") for number in range(4)]
-        async with RentedMachines(tmp_path, hosts, "vast", SelfEndingHosts()) as cloud:
+        async with ComputingMachines(tmp_path, hosts, "vast", SelfEndingHosts()) as cloud:
             cloud.program = (*PROGRAM, "run-node")
             use_loopback(cloud, monkeypatch)
             commands = read_commands(cloud, monkeypatch)
-            await asyncio.to_thread(follow_guide, commands, cloud.market)
+            await asyncio.to_thread(follow_guide, commands, cloud)
 
     monkeypatch.chdir(tmp_path)
     asyncio.run(run())
@@ -83,7 +81,8 @@ def read_commands(cloud, monkeypatch):
     return commands
 
 
-def follow_guide(commands, market):
+def follow_guide(commands, cloud):
+    market = cloud.market
     dry_run, trial, rent, status, report, add_budget, end_all, backup, serve = commands
 
     assert "blocked:" not in run_command(dry_run)
@@ -91,10 +90,10 @@ def follow_guide(commands, market):
     assert "destroyed itself" in run_command(trial)
     assert not market.existing()
 
+    cloud.starts_nodes = False  # The trial has shown that machines join, and their nodes cost CPU time.
     with run_until_ctrl_c(rent) as wait_for:
-        wait_for(lambda: count_joined_machines() == 2)
+        wait_for(lambda: len(market.existing()) == 2)
         wait_for(lambda: len(list(DATA.glob("models/canonical_*.pth"))) == len(CONFIG_KEYS))
-        assert len(market.existing()) == 2
         assert read_owner_ledger().unspent_dollars == pytest.approx(50, abs=1)
 
         for summary in (run_command(status), run_command(report)):
@@ -146,7 +145,3 @@ def run_until_ctrl_c(arguments):
 
 def read_owner_ledger():
     return read_ledger(NodeFolder(DATA).rental)
-
-
-def count_joined_machines():
-    return sum(rental.phase is RentalPhase.JOINED for rental in read_owner_ledger().rentals.values())
