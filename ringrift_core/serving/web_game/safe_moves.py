@@ -6,6 +6,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 
 LOOKAHEAD_POSITIONS_MAX = 2000  # positions tried per request; chain captures can have millions
+CLAIM_POSITIONS_MAX = 200  # positions tried per capture, among the orders of its lines, regions and payments
 DEPTH_MAX = 100  # most decisions of a turn that the lookahead follows
 # After a slide, the web game takes a run of this length for the line, even where a line needs four markers.
 SQUARE8_DETECTED_RUN = 3
@@ -57,21 +58,83 @@ class HangingMoveLookahead:
         self._positions_left = LOOKAHEAD_POSITIONS_MAX
 
     def avoids_hang(self, decision: int, depth: int = 0) -> bool:
-        """False if every accepted continuation ends in a long line, or in a recovery that the caller cannot play."""
+        """Whether the web game can finish the turn after a decision, with some accepted continuation.
+
+        It cannot after a long line, a recovery that the caller cannot play, or a capture whose chain reopens.
+        """
         position = self._position
         if position.fields[at.PHASE] >= at.LINES:
             return True
         saved_state = position.state.copy()
+        landing = _find_capture_landing(position, decision)
         position.apply(decision)
         self._positions_left -= 1
         if position.fields[at.PHASE] == at.LINES:
             is_safe = not any(is_overlength_line(position, line) for line in position.legal_decisions())
+            if is_safe and landing is not None and self._caller is WebCallerKind.SERVER:
+                is_safe = not self._may_reopen_chain(landing)
         elif self._positions_left <= 0 or depth >= DEPTH_MAX:
             is_safe = True
         else:
             is_safe = any(self.avoids_hang(move, depth + 1) for move in list_accepted_moves(position, self._caller))
         position.state[:] = saved_state
         return is_safe
+
+    def _may_reopen_chain(self, landing: int) -> bool:
+        """Whether the turn's claims and payments can give a further capture to the stack that has just captured.
+
+        The online game looks for that capture after it has ended the turn, and then refuses every move. It chooses
+        the claims and payments itself, so all of their orders are tried. The caller must restore the position.
+        """
+        position = self._position
+        seat = position.fields[at.PLAYER]
+        skip_territory = position.board.actions.first[ActionKind.SPECIAL] + at.SKIP_TERRITORY
+        pending_states = [position.state.copy()]
+        seen_states: set[bytes] = set()
+        while pending_states and len(seen_states) < CLAIM_POSITIONS_MAX:
+            state = pending_states.pop()
+            if state.tobytes() in seen_states:
+                continue
+            seen_states.add(state.tobytes())
+            position.state[:] = state
+            if position.fields[at.REASON] or position.fields[at.PHASE] == at.PLACEMENT:  # the turn has ended
+                if not _has_ended_online(position) and _can_capture(position, seat, landing):
+                    return True
+                continue
+            for decision in position.legal_decisions():
+                if decision != skip_territory:
+                    position.state[:] = state
+                    position.apply(decision)
+                    self._positions_left -= 1
+                    pending_states.append(position.state.copy())
+        return False
+
+
+def _find_capture_landing(position: Position, decision: int) -> int | None:
+    """Return the cell on which a capture lands, or None for any other decision."""
+    actions = position.board.actions
+    if actions.kind(decision) is not ActionKind.RAY or position.capture_target(decision) is None:
+        return None
+    _, landing = actions.ray_endpoints(decision)
+    return landing
+
+
+def _has_ended_online(position: Position) -> bool:
+    """Whether the game is over by the web game's rules, in which territory wins only above half of the board."""
+    fields = position.fields
+    if fields[at.REASON] == at.BY_TERRITORY:
+        return fields[at.TERRITORY + fields[at.WINNER]] >= position.board.territory_to_win(2)
+    return bool(fields[at.REASON])
+
+
+def _can_capture(position: Position, seat: int, cell: int) -> bool:
+    """Whether a seat has a stack on a cell that can capture. This overwrites the phase of the position."""
+    if position.fields[at.CODE + cell] != at.STACK + seat:
+        return False
+    position.state[at.REASON] = 0
+    position.state[at.PHASE] = at.CHAIN
+    position.state[at.ACTIVE] = cell
+    return bool(position.legal_decisions())
 
 
 def _filter_placements(legal: list[int], special: int, caller: WebCallerKind) -> list[int]:
