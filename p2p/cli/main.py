@@ -99,7 +99,10 @@ def play(
             show_default="you against beginner",
         ),
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="Seed for the computer players.")] = 0,
+    seed: Annotated[
+        int | None,
+        typer.Option(min=0, help="Seed for the computer players.", show_default="random if a person plays, else 0"),
+    ] = None,
     swap: Annotated[bool, typer.Option(help="Let seat 2 swap sides on its first turn (two players only).")] = True,
     record: Annotated[Path | None, typer.Option(help="Write the game record to this file.")] = None,
 ) -> None:

@@ -17,7 +17,8 @@ from ringrift_core.game.ply_descriptions import PASSES, describe_victory
 from ringrift_core.play.annotated_replay import game_rule_thresholds, narrate_ply
 from ringrift_core.players.baselines import Player
 from ringrift_core.players.factory import build_player
-from ringrift_core.players.names import normalize_player_name
+from ringrift_core.players.names import LEVEL_PREFIX, VERSIONED_EXPERTS, normalize_player_name
+from ringrift_core.players.search_player import SearchPlayer
 
 
 class MoveChooser(Protocol):
@@ -137,20 +138,35 @@ def _format_ranking(ranks: Sequence[int]) -> Iterator[str]:
 
 
 def make_agents(
-    names: list[str], key: ConfigKey, seed: int, console: Console, read: Callable[[str], str]
+    names: list[str], key: ConfigKey, seed: int | None, console: Console, read: Callable[[str], str]
 ) -> list[MoveChooser]:
-    """Build the named agents, people and computer players; random players fill the remaining seats."""
+    """Build the named agents, people and computer players; random players fill the remaining seats.
+
+    Without a seed, each game with a person is different, and a game of computer players uses the seed 0.
+    """
     if len(names) > key.players:
         raise InvalidArgumentError(f"too many agents ({len(names)}) for a game with {key.players} seats")
     seat_names = names + ["random"] * (key.players - len(names))
+    has_person = "human" in names
+    if seed is None and not has_person:
+        seed = 0
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
-    return [
-        HumanPlayer(console, read) if name == "human" else ComputerPlayerAdapter(build_player(name, key, rng))
-        for name, rng in zip(seat_names, rngs, strict=True)
-    ]
+
+    agents: list[MoveChooser] = []
+    for name, rng in zip(seat_names, rngs, strict=True):
+        if name == "human":
+            agents.append(HumanPlayer(console, read))
+            continue
+        player = build_player(name, key, rng)
+        # Scripts may rely on the moves of players that never change, so those vary only against a person.
+        is_frozen = name.startswith((LEVEL_PREFIX, *VERSIONED_EXPERTS))
+        if isinstance(player, SearchPlayer) and (has_person or not is_frozen):
+            player.enable_variety()
+        agents.append(ComputerPlayerAdapter(player))
+    return agents
 
 
-def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | None, console: Console) -> None:
+def play_in_terminal(game: Game, agents: list[str], seed: int | None, record: Path | None, console: Console) -> None:
     """Run a whole session; at its end the record is written, even if the game is not over."""
     session = TerminalGame(game, make_agents(agents, game.config_key, seed, console, input), console)
     try:

@@ -25,6 +25,8 @@ from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.factory import NamedEvaluator, build_player, load_evaluator
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.policy_player import create_level_player
+from ringrift_core.players.search_player import SearchPlayer
+from ringrift_core.players.variety import choose_varied_decision, widen_root
 from ringrift_core.search.batched_search import BatchedSearch, RootResults, summarize_root
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.search_limit import SearchLimit
@@ -71,7 +73,7 @@ class EngineMove(NamedTuple):
 
     decision: int
     findings: SearchSummary | None
-    line: Sequence[int] = ()  # the decision and those that the search expects after it
+    line: Sequence[int] = ()  # the decision and those that the search expects after it; empty for a varied move
 
 
 class PositionAnalysis(NamedTuple):
@@ -92,25 +94,37 @@ class PlayEngine:
         self._loading = Lock()
 
     def choose_move(
-        self, position: PositionSnapshot, who: str, sims: int | None, seconds: float | None = None
+        self,
+        position: PositionSnapshot,
+        who: str,
+        sims: int | None,
+        seconds: float | None = None,
+        *,
+        varies: bool = False,
     ) -> EngineMove:
         """Choose a decision for `who`, which is a built-in player, a level or the path of a net.
 
         The search runs for `sims` simulations or for `seconds`. If both are None, a built-in player does not search.
+        With `varies`, a search chooses among nearly equal decisions.
         Raises RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(LEVEL_PREFIX)):
             player = self._create_player(who, position.config_key, self._rng)
+            if varies and isinstance(player, SearchPlayer):
+                player.enable_variety()
             return EngineMove(int(player.choose(position.to_batch(), ONLY_INDEX)[0]), None)
 
         evaluator = self._load_evaluator(who, position.config_key).evaluator
-        search = create_search(position.board, position.variant.players, 1, SETTINGS)
+        settings = widen_root(SETTINGS) if varies else SETTINGS
+        search = create_search(position.board, position.variant.players, 1, settings)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         sims_max = (sims or 0) if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
         roots = SearchLimit(sims_max, seconds).run_search(search, evaluator, ONLY_INDEX, position.state[None], seeds)
 
         summary = summarize_root(search, roots, 0, 0)
         findings = SearchSummary(values=tuple(summary.values), top=tuple(summary.top))
+        if varies:
+            return EngineMove(choose_varied_decision(search, 0, position.state, self._rng), findings)
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
 
     def analyse(self, positions: Sequence[PositionSnapshot], sims: int) -> Iterator[PositionAnalysis]:

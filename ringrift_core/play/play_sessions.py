@@ -231,7 +231,7 @@ class PlaySessions:
 
         # Search without the lock, so that requests are answered meanwhile.
         try:
-            move = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds)
+            move = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds, varies=True)
         except (RingriftError, MemoryError) as error:
             session.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return

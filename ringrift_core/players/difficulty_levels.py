@@ -15,7 +15,7 @@ from ringrift_core.players.names import LEVEL_PREFIX as LEVEL_PREFIX  # noqa: PL
 LevelName = Literal["beginner", "novice", "intermediate", "advanced", "champion"]
 CHAMPION = "champion"  # the highest level; it plays with the strongest available net, so it is not in LEVELS
 LEVEL_NAMES = ("beginner", "novice", "intermediate", "advanced")
-LEVEL_SEARCH = 1  # the search version with which the levels and the web game's ladder were measured
+LEVEL_SEARCH = 1  # the search version with which the levels and the web game's difficulties 7 and 8 were measured
 
 
 @dataclass(frozen=True, slots=True)

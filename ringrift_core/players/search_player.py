@@ -8,6 +8,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.baselines import is_in_first_turns
+from ringrift_core.players.variety import choose_varied_decision, widen_root
 from ringrift_core.search.batched_search import BatchedSearch, RootSummary, summarize_root
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.factory import create_search
@@ -20,7 +21,7 @@ TIMED_SLOTS_MAX = 16  # timed searches may be long, and their trees large
 
 
 class SearchPlayer:
-    """Chooses the best decision of a search without noise."""
+    """Chooses the best decision of a search without noise, or a nearly equal one after `enable_variety`."""
 
     def __init__(
         self,
@@ -46,8 +47,15 @@ class SearchPlayer:
         self._rng = rng
         self._settings = settings or default_settings(NEWEST_SEARCH)
         self._drawn_turns = drawn_turns
+        self._varies = False
         self._search: BatchedSearch | None = None
         self.last_summary: RootSummary | None = None  # the search of the first game in the latest call of `choose`
+
+    def enable_variety(self) -> None:
+        """Choose among nearly equal decisions from now on, as an opponent for people should."""
+        self._varies = True
+        self._settings = widen_root(self._settings)
+        self._search = None
 
     def can_run_concurrently(self, other: Self) -> bool:
         """Whether two players gain from choosing in parallel threads: both wait for a GPU, and they share no state."""
@@ -68,6 +76,9 @@ class SearchPlayer:
                 self.last_summary = summarize_root(search, roots, i=0, slot=0)
             is_early = is_in_first_turns(batch, chunk, self._drawn_turns)
             decisions[first : first + self._slots_max] = np.where(is_early, roots.drawn, roots.best)
+            if self._varies:
+                for slot, row in enumerate(chunk):
+                    decisions[first + slot] = choose_varied_decision(search, slot, batch.states[row], self._rng)
         return decisions
 
     def _get_or_create_search(self, batch: GameBatch, games: int) -> BatchedSearch:

@@ -64,7 +64,7 @@ class RandomSearcher:
         self._rng = np.random.default_rng(seed)
 
     def choose_move(
-        self, position: PositionSnapshot, _who: str, _sims: int | None, _seconds: float | None = None
+        self, position: PositionSnapshot, _who: str, _sims: int | None, _seconds: float | None = None, **_options: bool
     ) -> EngineMove:
         """A legal decision with made-up findings."""
         some = self._rng.permutation(Position(position.board, position.state.copy()).legal_decisions())[:SEARCHED]

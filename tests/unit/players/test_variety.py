@@ -1,0 +1,84 @@
+"""Opponents of people vary their decisions, but only among nearly equal ones."""
+
+import numpy as np
+import pytest
+from rich.console import Console
+
+from ringrift_core.commands.play import make_agents
+from ringrift_core.game import Game
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot
+from ringrift_core.players import variety
+from ringrift_core.players.names import EXPERT_V2, expert_net_path
+from ringrift_core.players.variety import DecisionEstimate, allows_winning_reply, is_nearly_equal
+
+NET_FILE = expert_net_path(ConfigKey("hex8", 2), EXPERT_V2)
+
+
+@pytest.mark.parametrize(
+    ("best_chance", "chance", "visits", "target", "expected"),
+    [
+        (0.5, 0.475, 20, 0.1, True),
+        (0.5, 0.46, 100, 0.5, False),
+        (0.5, 0.6, 5, 0.5, False),
+        (0.5, 0.5, 100, 0.01, False),
+        (1.0, 0.999, 100, 0.5, False),
+        (0.01, 0.0, 100, 0.5, False),
+    ],
+)
+def test_an_alternative_needs_a_similar_value_and_enough_support(best_chance, chance, visits, target, expected):
+    best = DecisionEstimate(best_chance, visits=100, target=0.5)
+    assert is_nearly_equal(DecisionEstimate(chance, visits, target), best) == expected
+
+
+def test_a_winning_reply_is_found_only_at_the_end_of_a_losing_turn():
+    game = Game.start("square8_2p", swap=False)
+    verdicts = []
+    for turn in (["P 7,1 1", "M 7,1>6,0"], ["P 3,4 1", "M 3,4>3,5"]):
+        state = game.row
+        line = []
+        for ply in turn:
+            line += game.ids_of(ply)
+            game.play(ply)
+            verdicts.append(allows_winning_reply(game.board, state, line))
+        game.advance()
+    assert verdicts == [False, False, False, True]
+
+
+@pytest.mark.parametrize(("who", "sims"), [("expert-v2", 24), ("level:advanced", None)])
+def test_the_dashboard_varies_unless_the_alternative_loses_at_once(who, sims, monkeypatch):
+    game = Game.start("hex8_2p")
+    game.play("P 0,0 1")
+    position = PositionSnapshot.from_game(game)
+    engine = PlayEngine(np.random.default_rng(1))
+
+    def draw_decisions() -> set[int]:
+        return {engine.choose_move(position, who, sims, varies=True).decision for _ in range(3)}
+
+    assert len(draw_decisions()) > 1
+    monkeypatch.setattr(variety, "allows_winning_reply", lambda *_: True)
+    assert draw_decisions() == {engine.choose_move(position, who, sims).decision}
+
+
+@pytest.mark.parametrize(
+    ("names", "varies"), [([f"{NET_FILE}:24"], True), (["expert-v2:24", "human"], True), (["expert-v2:24"], False)]
+)
+def test_in_the_terminal_frozen_players_vary_only_against_a_person(names, varies):
+    game = Game.start("hex8_2p")
+    game.play("P 0,0 1")
+    computer, _ = make_agents(names, game.config_key, 1, Console(), input)
+    plies = {computer.choose(game) for _ in range(4)}
+    assert (len(plies) > 1) == varies
+
+
+@pytest.mark.parametrize(
+    ("opponent", "seed", "repeats"), [("human", None, False), ("human", 0, True), ("random", None, True)]
+)
+def test_without_a_seed_only_games_with_a_person_differ(opponent, seed, repeats):
+    game = Game.start("hex8_2p")
+
+    def draw_plies() -> list[str]:
+        computer, _ = make_agents(["random", opponent], game.config_key, seed, Console(), input)
+        return [computer.choose(game) for _ in range(5)]
+
+    assert (draw_plies() == draw_plies()) == repeats
