@@ -18,9 +18,8 @@ from ringrift_core.nn.autotune.inference_settings import choose_device, make_eva
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.players.search_player import SearchPlayer
-from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 
-SIMS = LADDER[max(LADDER)].sims
+SIMS = 96
 
 
 def measure_search_s(game: str, size: str, sims: int) -> float:

@@ -3,7 +3,8 @@
     python -m benchmarks.web_game_latency [--workers 2] [GAME ...]
 
 Starts `ringrift serve`, without warming it up. The positions are spread over a whole random game, and the bodies have
-the full history. Prints JSON, and exits with 1 if a move is missing, or later than its difficulty's time plus 1 s.
+the full history. Prints JSON, and exits with 1 if a move is missing, or later than its difficulty's time. The
+difficulties without a search get 1 s more, because the upload alone can take longer than their time.
 """
 
 import argparse
@@ -11,6 +12,7 @@ import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from statistics import median
 from time import monotonic
 
 import msgspec
@@ -49,6 +51,7 @@ def measure(server: ServeProcess, key: str) -> bool:
     """Print the latencies of one game; whether all are within their limits."""
     requests = generate_requests(key)
     slowest_s = {}
+    median_sims = {}
     has_passed = True
     for difficulty, tier in LADDER.items():
         bodies = [msgspec.json.encode(request | {"difficulty": difficulty}) for request in requests]
@@ -57,11 +60,13 @@ def measure(server: ServeProcess, key: str) -> bool:
             responses = list(pool.map(partial(server.ask, "/ai/move"), bodies))
         slowest_s[difficulty] = round(monotonic() - start, 2)
         has_passed &= all(status == 200 and response["move"] for status, response in responses)
-        has_passed &= slowest_s[difficulty] <= tier.think_time_ms / 1000 + GRACE_S
+        grace_s = 0.0 if tier.sims else GRACE_S
+        has_passed &= slowest_s[difficulty] <= tier.think_time_ms / 1000 + grace_s
+        if tier.is_top:
+            median_sims[difficulty] = median(response.get("simulations", 0) for _, response in responses)
     largest_mib = round(len(msgspec.json.encode(requests[-1])) / (1 << 20), 1)
-    print(
-        json.dumps({"game": key, "largest_mib": largest_mib, "slowest_s": slowest_s, "passed": has_passed}), flush=True
-    )
+    figures = {"largest_mib": largest_mib, "slowest_s": slowest_s, "median_sims": median_sims}
+    print(json.dumps({"game": key, **figures, "passed": has_passed}), flush=True)
     return has_passed
 
 

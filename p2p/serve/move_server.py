@@ -113,7 +113,7 @@ class MoveServer:
             self._workers, self._champions, self._list_problems, self._conditions, self._duties
         )
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
-        self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
+        self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock, options.search_s_max)
         web_game_paths = [route.split()[1] for route in self._web_game.handlers]
         self._guard = ServeRequestGuard(ROUTES, web_game_paths, options, self._metrics)
         if options.tokens is not None:

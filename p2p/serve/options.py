@@ -34,6 +34,7 @@ class ServeOptions:
     probe_port: int | None = None
     cluster_token_file: Path | None = None
     networks: tuple[str, ...] = ()  # in CIDR notation; their callers need no token
+    search_s_max: float | None = None  # limits the search for a move of the web game
 
     def __post_init__(self) -> None:
         if self.public and self.networks:

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
+from math import inf
 from typing import TypeVar
 
 import msgspec
@@ -57,13 +58,19 @@ class WebGameApi:
     """The handlers of the web game. They read their own bodies, which are much larger than on other routes."""
 
     def __init__(
-        self, workers: MoveWorkerPool, champions: ChampionProvider, metrics: ServeMetrics, clock: Callable[[], float]
+        self,
+        workers: MoveWorkerPool,
+        champions: ChampionProvider,
+        metrics: ServeMetrics,
+        clock: Callable[[], float],
+        search_s_max: float | None = None,
     ) -> None:
-        """Build the table of handlers. `clock` returns unix seconds."""
+        """Build the table of handlers. `clock` returns unix seconds, and `search_s_max` shortens searches for moves."""
         self._workers = workers
         self._champions = champions
         self._metrics = metrics
         self._clock = clock
+        self._search_s_max = inf if search_s_max is None else search_s_max
         self._uploads_bytes = 0
         self._warnings = RateLimitBucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
         self.handlers: Handlers = {
@@ -90,7 +97,7 @@ class WebGameApi:
         detail = None
         try:
             net, champion = await self._choose_net(tier, body.game_state)
-            task = ChooseMove(net, started_at + tier.think_time_ms / 1000, body)
+            task = ChooseMove(net, started_at + min(tier.search_s, self._search_s_max), body)
             result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
             result = WebTaskResult()
@@ -132,13 +139,13 @@ class WebGameApi:
 
     async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, TierNet]:
         net, champion = await self._choose_net(EVALUATION_TIER, state)
-        deadline = time.monotonic() + EVALUATION_TIER.think_time_ms / 1000
+        deadline = time.monotonic() + EVALUATION_TIER.search_s
         task = EvaluatePosition(net, deadline, state)
         return await self._run_on_worker(request, task, state, champion), net
 
     async def _choose_net(self, tier: DifficultyTier, state: GameState) -> tuple[TierNet, LoadedChampion | None]:
         """Choose the net for a difficulty tier. Also return the champion if that is the chosen net."""
-        champion = await self._champions.get_loaded_champion(str(state.key)) if tier.uses_champion else None
+        champion = await self._champions.get_loaded_champion(str(state.key)) if tier.is_top else None
         net = tier.choose_net(champion and champion.player)
         if net.champion_sha256 is None:
             return net, None

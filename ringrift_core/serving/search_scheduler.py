@@ -15,6 +15,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
 from ringrift_core.players.difficulty_levels import LEVEL_SEARCH
 from ringrift_core.players.factory import NamedEvaluator
+from ringrift_core.players.variety import choose_varied_decision
 from ringrift_core.search.batched_search import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.factory import create_search
@@ -22,7 +23,8 @@ from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.serving.schemas import SIMS_MAX
 
-SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # a lane's number of slots, by its largest budget
+SHORT_SIMS_MAX = 256
+SLOTS = {0: 128, SHORT_SIMS_MAX: 128, SIMS_MAX: 16}  # a lane's number of slots, by its largest budget
 SMALL_CELLS = 100  # larger boards get fewer slots: their trees are larger, and their batches take longer
 LARGE_SHARE = 4  # the number of slots is divided by this on larger boards
 # The cache holds this many full searches per slot, at 0.5 KB an evaluation. A game's next search reuses its last one.
@@ -42,6 +44,8 @@ class SearchQuery:
     until: float  # when the search is cut short
     root_logits: Mapping[int, float] | None = None  # restricts the root to these decisions; None allows all legal ones
     settings: AnySettings = LEVEL_SETTINGS
+    variety_rng: np.random.Generator | None = None  # if given, it draws `best` from the nearly equal decisions
+    may_shorten: bool = False  # whether to run only SHORT_SIMS_MAX simulations rather than wait for a slot
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +100,11 @@ class EvaluatorSearchPool:
         """Whether the lane has a running or waiting search."""
         return bool(self._running or self.waiting)
 
+    @property
+    def is_full(self) -> bool:
+        """Whether a further search would have to wait for a slot."""
+        return len(self._running) + len(self.waiting) >= self._search.slots
+
     def step(self, clock: Callable[[], float]) -> FinishedSearches:
         """Evaluate one position of each running search."""
         search = self._search
@@ -147,7 +156,11 @@ class EvaluatorSearchPool:
         sims = min(query.sims, sum(branch.visits for branch in branches.values()))
         ids = roots.legal[i].tolist()
         values = roots.values[i].tolist()
-        return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
+        if query.variety_rng is None:
+            decision = int(roots.best[i])
+        else:
+            decision = choose_varied_decision(self._search, slot, query.game.row, query.variety_rng)
+        return number, SearchResult(ids, priors, values, decision, branches, sims)
 
     def _drop_expired(self, now: float) -> FinishedSearches:
         expired_searches: FinishedSearches = [(number, None) for number, query in self.waiting if query.until <= now]
@@ -175,12 +188,10 @@ class SearchScheduler:
 
     def enqueue_search(self, number: int, query: SearchQuery) -> None:
         """Queue a search for the request with this number."""
-        lane_sims_max = min(limit for limit in SLOTS if limit >= query.sims)
-        net = query.net
-        lane_key = _LaneKey(str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, lane_sims_max)
-        lane = self._lanes.get(lane_key)
-        if lane is None:
-            lane = self._lanes[lane_key] = EvaluatorSearchPool(query, lane_sims_max)
+        lane = self._get_or_create_lane(query)
+        if lane.is_full and query.may_shorten:
+            query = replace(query, sims=min(query.sims, SHORT_SIMS_MAX))
+            lane = self._get_or_create_lane(query)
         if not lane.is_busy:
             # A lane that was idle starts at the lowest running time of the busy lanes, so it cannot save up time.
             lane.used_s = min((other.used_s for other in self._lanes.values() if other.is_busy), default=0.0)
@@ -203,6 +214,14 @@ class SearchScheduler:
             lane.used_s += lane.stepped_at - started_at
         self._free_idle_lanes()
         return finished_searches
+
+    def _get_or_create_lane(self, query: SearchQuery) -> EvaluatorSearchPool:
+        lane_sims_max = min(limit for limit in SLOTS if limit >= query.sims)
+        net = query.net
+        lane_key = _LaneKey(str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, lane_sims_max)
+        if lane_key not in self._lanes:
+            self._lanes[lane_key] = EvaluatorSearchPool(query, lane_sims_max)
+        return self._lanes[lane_key]
 
     def _free_idle_lanes(self) -> None:
         idle_lanes = [(lane.stepped_at, lane_key) for lane_key, lane in self._lanes.items() if not lane.is_busy]

@@ -190,6 +190,8 @@ DELIBERATE = {
         "On state schema 1, `train --data-dir` makes net version 1 and `tournament --data-dir` uses search 1.",
         "On state schema 1, an upload or a follower refuses a net of version 2 at once, not in a promotion's ticket.",
         "The web game uses the bundled net in place of a weaker champion, and names bundled nets with their version.",
+        "The web game's difficulties 9 and 10 use the best net and search 2; no difficulty plays a capture that hangs.",
+        "In `play` and the dashboard, searches vary their decisions; a game with a person has a random default seed.",
         "A renewed certificate that clients would refuse is loaded only by a restart.",
         "Tuning: the demo profile plays 4 canary games instead of 15.",
         "A repeated `curves --tensorboard` writes a numbered file, and empties the earlier one.",

@@ -33,6 +33,7 @@ SAMPLES_TO_REACH = {
 # tests that a few failed tests do not show a size's limit, and a larger net would learn even more slowly.
 CPU_SAMPLES_SHARE = 0.5
 SERVE_MULTIPLICATIONS_PER_S = 1e10  # one busy core that searches one game in fp32 (benchmarks/serve_net_sizes.py)
+SERVE_SIMS_MIN = 48  # the web game's top difficulty must have time for this many simulations
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 RETRY_S = 3600.0  # pause after a failed attempt to grow, since the larger net may not fit in memory
 
@@ -79,10 +80,10 @@ def next_size(state: ClusterState, game: str, settings: Settings, *, has_gpu: bo
 
 
 def can_serve(game: str, size: str) -> bool:
-    """Whether one core finishes the search of the web game's top difficulty within its time limit."""
+    """Whether one core runs SERVE_SIMS_MIN simulations in the search time of the web game's top difficulty."""
     tier = LADDER[max(LADDER)]
-    search_s = tier.sims * inference_multiplications(game, size) / SERVE_MULTIPLICATIONS_PER_S
-    return search_s <= tier.think_time_ms / 1000
+    search_s = SERVE_SIMS_MIN * inference_multiplications(game, size) / SERVE_MULTIPLICATIONS_PER_S
+    return search_s <= tier.search_s
 
 
 def can_train_on_cpu(game: str, size: str) -> bool:

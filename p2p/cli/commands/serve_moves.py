@@ -33,6 +33,17 @@ ClusterTokenFileOption = Annotated[
     Path | None,
     typer.Option(help="File with the token of the followed cluster, unless RINGRIFT_CLUSTER_AUTH_TOKEN is set."),
 ]
+DeviceOption = Annotated[
+    str, typer.Option(help="Where nets run: cpu, cuda (all GPUs), cuda:1 (one GPU) or auto (GPUs, if any).")
+]
+ThinkTimeOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=60_000,
+        help="Maximum search time for a move of the web game, in ms (default: set by the difficulty).",
+    ),
+]
 
 
 def serve(
@@ -42,9 +53,7 @@ def serve(
     workers: Annotated[
         int | None, typer.Option(min=1, max=256, help="Search processes (default: one per core, at most 8).")
     ] = None,
-    device: Annotated[
-        str, typer.Option(help="Where nets run: cpu, cuda (all GPUs), cuda:1 (one GPU) or auto (GPUs, if any).")
-    ] = "cpu",
+    device: DeviceOption = "cpu",
     tokens: Annotated[
         Path | None, typer.Option(help="File with a caller's name and token on each line; changes apply at once.")
     ] = None,
@@ -61,6 +70,7 @@ def serve(
     probe_port: ProbePortOption = None,
     cluster_token_file: ClusterTokenFileOption = None,
     allow_network: NetworkOption = None,
+    max_think_ms: ThinkTimeOption = None,
 ) -> None:
     """Answer other programs' requests for moves and analyses over HTTP, with the newest champions."""
     import asyncio
@@ -88,6 +98,7 @@ def serve(
         probe_port=None if probe_port == port else probe_port,
         cluster_token_file=cluster_token_file,
         networks=parse_networks(allow_network or ()),
+        search_s_max=None if max_think_ms is None else max_think_ms / 1000,
     )
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     for name in ("p2p.serve", "p2p.auth.secret_reloader"):

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.names import EXPERT_V1, NEWEST_EXPERT
-from ringrift_core.serving.schemas import ServedPlayer
+from ringrift_core.serving.schemas import SIMS_MAX, ServedPlayer
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,10 +27,16 @@ class DifficultyTier:
     # Scale of the noise on the policy logits, with or without a search; None plays random moves.
     temperature: float | None
     sims: int
-    think_time_ms: int  # the web game's time for this difficulty; a busy server stops the search then
-    considered: int = 1  # root decisions to search; with too many, a short search sees only one ply ahead
-    finds_wins: bool = False  # tries all ways to finish the turn, on small boards with two players
-    uses_champion: bool = False  # otherwise `expert-v1`, so that the strength does not change with a promotion
+    think_time_ms: int  # the time that the web game allows for a response
+    considered: int = 1  # root decisions that a fixed tier searches; with too many, it sees only one ply ahead
+    # A top tier uses the best net and the newest search. The others have a fixed strength, so they use `expert-v1`.
+    is_top: bool = False
+    search_share: float = 1.0  # the share of `think_time_ms` after which the search is cut short
+
+    @property
+    def search_s(self) -> float:
+        """The time from the arrival of a request until its search is cut short."""
+        return self.search_share * self.think_time_ms / 1000
 
     @property
     def ai_type(self) -> str:
@@ -41,10 +47,10 @@ class DifficultyTier:
 
     def choose_net(self, champion: ServedPlayer | None) -> TierNet:
         """Choose the net that this tier plays with, given the game's champion, if any."""
-        if champion is None or not self.uses_champion:
+        if not self.is_top:
             return TierNet(EXPERT_V1)
-        if champion.weaker_than_bundled:
-            return TierNet(NEWEST_EXPERT)  # rather than expert-v1, which may be even weaker than the champion
+        if champion is None or champion.weaker_than_bundled:
+            return TierNet(NEWEST_EXPERT)
         return TierNet(CHAMPION, champion.sha256)
 
 
@@ -57,10 +63,9 @@ LADDER = {
     6: DifficultyTier(temperature=0.5, sims=0, think_time_ms=5500),
     7: DifficultyTier(temperature=0.3, sims=6, think_time_ms=7500, considered=2),
     8: DifficultyTier(temperature=0.3, sims=10, think_time_ms=9600, considered=3),
-    9: DifficultyTier(temperature=0.3, sims=64, think_time_ms=12_600, considered=8, finds_wins=True),
-    10: DifficultyTier(
-        temperature=0.3, sims=96, think_time_ms=16_000, considered=8, finds_wins=True, uses_champion=True
-    ),
+    # A person waits for two or more searches in each turn, and a busy server needs time in reserve.
+    9: DifficultyTier(temperature=0.0, sims=128, think_time_ms=12_600, is_top=True, search_share=1 / 3),
+    10: DifficultyTier(temperature=0.0, sims=SIMS_MAX, think_time_ms=16_000, is_top=True, search_share=1 / 2),
 }
 # The web game may request an evaluation after every move.
-EVALUATION_TIER = DifficultyTier(temperature=0.0, sims=16, think_time_ms=1000, uses_champion=True)
+EVALUATION_TIER = DifficultyTier(temperature=0.0, sims=16, think_time_ms=1000, is_top=True)

@@ -1,26 +1,28 @@
 """TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in move_response.py."""
 
 from collections.abc import Generator
-from dataclasses import dataclass
-from itertools import compress, islice
+from dataclasses import dataclass, replace
+from itertools import islice
 from math import inf
 from typing import NamedTuple
 
 import numpy as np
 
-from ringrift_core.game import Game, GameBatch
+from ringrift_core.game import Game
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.policy_player import PLAUSIBLE_PRIOR_MIN
-from ringrift_core.search.win_finder import is_small_enough_to_solve, winning_decision_mask
+from ringrift_core.players.variety import widen_root
+from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
 
+TOP_SETTINGS = widen_root(default_settings(NEWEST_SEARCH))
 SQUARE8_CENTRE = range(2, 6)
 IMPLAUSIBLE_PENALTY = 1000.0  # subtracted from implausible logits, which then win only if all others hang the game
 
@@ -45,7 +47,7 @@ class TierPlayer:
         self, position: Position, accepted: list[int], caller: WebCallerKind, rng: np.random.Generator
     ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
         """Choose one of the accepted decisions, avoiding those that hang the web game if possible."""
-        if self.tier.temperature is not None:
+        if self.tier.temperature is not None and not self.tier.is_top:
             openings = _tallest_central_placements(position, accepted)
             if openings:
                 accepted = [int(rng.choice(openings))]
@@ -53,22 +55,22 @@ class TierPlayer:
             chances = yield from self.estimate_win_chances(position, sims=0)
             return ChosenDecision(accepted[0], chances)
 
-        # Rank the decisions by the noisy policy, and keep the best safe ones. Wins within the turn come first.
-        game = _build_game(position)
+        # Rank the decisions by the noisy policy, and keep the best safe ones. A top tier keeps all safe ones.
+        game = build_game(position)
         policy = yield from self._run_net(game)
         scores = self._noisy_logits(policy, accepted, rng)
         ranking = sorted(scores, key=scores.__getitem__, reverse=True)
-        count = self.tier.considered
+        count = len(ranking) if self.tier.is_top else self.tier.considered
         is_safe = HangingMoveLookahead(position, caller).avoids_hang
-        if self.tier.finds_wins:
-            wins = _winning_decisions(game)
-            ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
 
         # A search decides among them, unless no slot becomes free before the deadline.
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
-            result = yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)
+            query = SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)
+            if self.tier.is_top:
+                query = replace(query, settings=TOP_SETTINGS, variety_rng=rng, may_shorten=self.deadline < inf)
+            result = yield query
             if result is not None:
                 return ChosenDecision(result.best, result.values, result.sims)
         return ChosenDecision(candidates[0], policy.values)
@@ -77,7 +79,7 @@ class TierPlayer:
         self, position: Position, sims: int
     ) -> Generator[SearchQuery, SearchResult | None, list[float]]:
         """Estimate each agent's win probability at the next decision with a choice."""
-        game = _build_game(position)
+        game = build_game(position)
         game.advance()
         outcome = game.outcome
         if outcome is not None:
@@ -103,17 +105,6 @@ class TierPlayer:
         return dict(zip(accepted, scores.tolist(), strict=True))
 
 
-def _winning_decisions(game: Game) -> set[int]:
-    """Find the decisions that win in this turn.
-
-    Only two-player games on small boards are solved. With more players, the web game ignores some of our wins.
-    """
-    if game.variant.players != 2 or not is_small_enough_to_solve(game.config_key):
-        return set()
-    is_win = winning_decision_mask(GameBatch.of(game), np.array([0]))
-    return set(compress(game.legal_decisions(), is_win))
-
-
 def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
     """List the tallest central placements if this is the empty board of square8_2p, and otherwise nothing.
 
@@ -134,7 +125,8 @@ def _tallest_central_placements(position: Position, accepted: list[int]) -> list
     return [decision for decision in ring_counts if ring_counts[decision] == max(ring_counts.values())]
 
 
-def _build_game(position: Position) -> Game:
+def build_game(position: Position) -> Game:
+    """Wrap a position in a game without a history."""
     fields = position.fields
     variant = GameVariant(fields[at.SEATS], fields[at.LINE_LENGTH], bool(fields[at.SWAP_OPEN]))
     return Game(position.board, variant, position.state, None)

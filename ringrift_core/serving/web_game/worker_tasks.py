@@ -12,7 +12,7 @@ from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LA
 from ringrift_core.serving.web_game.move_encoding import encode_move
 from ringrift_core.serving.web_game.move_validation import find_violation
 from ringrift_core.serving.web_game.position_decoding import build_position, current_turn_moves
-from ringrift_core.serving.web_game.request_schemas import GameState
+from ringrift_core.serving.web_game.request_schemas import GameState, WebMoveRequest
 from ringrift_core.serving.web_game.safe_moves import list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.serving.web_game.worker_protocol import (
@@ -53,12 +53,22 @@ def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
     if not accepted:
         raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
 
-    # The web game sends one seed for a whole game, so the number of the move is mixed in.
-    seed = None if request.seed is None else (abs(request.seed), len(state.move_history))
-    rng = np.random.default_rng(seed)
+    rng = _create_rng(request)
     player = _build_player(LADDER[request.difficulty], task, state, evaluators)
     choice = yield from player.choose(position, accepted, caller, rng)
     return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
+
+
+def _create_rng(request: WebMoveRequest) -> np.random.Generator:
+    """Create the generator for one move. It is unpredictable if the request has no seed."""
+    if request.seed is None:
+        return np.random.default_rng()
+    # The web game sends one seed for a whole game, so the number of the move is mixed in.
+    entropy = [abs(request.seed), len(request.game_state.move_history)]
+    if LADDER[request.difficulty].is_top:
+        # Without the game's id, a person could repeat a win in a new game with the same seed.
+        entropy.extend(request.game_state.id.encode())
+    return np.random.default_rng(entropy)
 
 
 def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _TaskSteps:

@@ -38,7 +38,7 @@ def server(folder: Path) -> Iterator[ServeProcess]:
     (folder / "tokens").touch(0o600)
     (folder / "tokens").write_text("bot a-token-of-a-test-0001\n")
     access = "--tokens", str(folder / "tokens"), "--allow-network", "127.0.0.1"
-    with ServeProcess("--workers", "1", "--follow", str(folder), *access) as running:
+    with ServeProcess("--workers", "1", "--max-think-ms", "100", "--follow", str(folder), *access) as running:
         yield running
 
 
@@ -78,11 +78,12 @@ def test_the_game_accepts_the_response(server: ServeProcess, record: dict):
             assert move_key(response["move"], record["caller"]) in accepted_keys(record)
 
 
-def test_the_champion_plays_difficulty_10(server: ServeProcess):
-    expected = ["expert-v1", f"champion-{hashlib.sha256(NET.read_bytes()).hexdigest()[:12]}"]
-    assert [server.ask("/ai/move", build_request(level))[1]["nn_model_id"] for level in (9, 10)] == expected
+def test_the_champion_plays_the_top_difficulties(server: ServeProcess):
+    champion = f"champion-{hashlib.sha256(NET.read_bytes()).hexdigest()[:12]}"
+    expected = ["expert-v1", champion, champion]
+    assert [server.ask("/ai/move", build_request(level))[1]["nn_model_id"] for level in (8, 9, 10)] == expected
     tiers = server.ask("/internal/ladder/health?board_type=hex8&num_players=2")[1]["tiers"]
-    assert [tier["model_id"] for tier in tiers[8:]] == expected
+    assert [tier["model_id"] for tier in tiers[7:]] == expected
 
 
 def test_a_weak_champion_serves_moves_but_not_the_web_game(server: ServeProcess, folder: Path):
