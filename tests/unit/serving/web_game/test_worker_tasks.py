@@ -155,10 +155,8 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: EvaluatorCache, d
 
 
 @pytest.mark.parametrize(("caller", "count"), [(WebCallerKind.SERVER, 3), (WebCallerKind.SANDBOX, None)])
-def test_on_square8_a_fixed_difficulty_opens_in_the_centre(
-    judges: EvaluatorCache, caller: WebCallerKind, count: int | None
-):
-    (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(8, caller)])
+def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCallerKind, count: int | None):
+    (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
 
