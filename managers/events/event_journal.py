@@ -33,6 +33,16 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 
 EVENTS_KEPT_MAX = 4000
 RETAINED_MAX = 3000  # the limit on retained incidents, enough for 1,000 nodes that go down and come back
+RESULTS_KEPT_MAX = 4000  # so many older events of RESULT_TYPES stay in memory when others push them out
+RESULT_TYPES = frozenset(
+    {
+        DataEventType.MODEL_PROMOTED,
+        DataEventType.MODEL_PROMOTION_FAILED,
+        DataEventType.MODEL_ROLLED_BACK,
+        DataEventType.CHAMPION_RATED,
+        DataEventType.EXPERIMENT_ENDED,
+    }
+)
 HOLES_MAX = 64  # only this many of the latest gaps in the events are remembered
 # The cursor number after all events of a transition. Only a node's own events after a snapshot get higher numbers.
 LAST = 10**8
@@ -98,13 +108,14 @@ class JournalPage:
 
 
 class EventJournal:
-    """The latest `kept_max` events of a node, and its incidents."""
+    """The latest `kept_max` events of a node, its incidents, and older results."""
 
     def __init__(self, kept_max: int = EVENTS_KEPT_MAX) -> None:
         self._kept_max = kept_max
         self._entries: deque[JournalEntry] = deque()
         self.retained: tuple[JournalEntry, ...] = ()  # in the order of their cursors
-        self._forgotten = BEGINNING  # up to this cursor, only retained events are kept
+        self._old_results: deque[JournalEntry] = deque(maxlen=RESULTS_KEPT_MAX)
+        self._forgotten = BEGINNING  # up to this cursor, only retained events and results are kept
         self._seq = 0
         self._is_live = False  # whether the node publishes the events of transitions, so that they are not read back
         self._holes: tuple[tuple[int, int], ...] = ()  # pairs of seqs: no events are known in between
@@ -162,6 +173,10 @@ class EventJournal:
         cursor = (seq, number + 1) if seq == self._seq else (self._seq, 0)
         self._entries.append(JournalEntry(cursor, event))
         while len(self._entries) > self._kept_max:
+            oldest = self._entries[0]
+            # An event without a seq may come from any program, which must not displace the cluster's results.
+            if oldest.event.type in RESULT_TYPES and oldest.event.seq is not None:
+                self._old_results.append(oldest)
             self._forgotten = self._entries.popleft().cursor
         self._changed.set()
         self._changed = asyncio.Event()
@@ -222,7 +237,9 @@ class EventJournal:
         if cursor[0] > self._seq:
             return JournalPage((), self.end, gap=True)
 
-        # Incidents that are older than all other entries come first.
+        # Incidents and results that are older than all other entries come first.
+        if cursor < forgotten:
+            retained = tuple(sorted((*retained, *self._old_results), key=attrgetter("cursor")))
         older_count = bisect_left(retained, entries[0].cursor, key=attrgetter("cursor")) if entries else len(retained)
         entries = retained[:older_count] + entries
         later_entries = entries[bisect_right(entries, cursor, key=attrgetter("cursor")) :]

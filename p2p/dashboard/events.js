@@ -7,7 +7,7 @@ import { SearchBox, matchesQuery } from './search.js';
 import { capital, clock, count, listed, num } from './words.js';
 
 const PAGE = 1000;
-const PAGES_MAX = 8; // nodes keep some thousand events
+const PAGES_MAX = 12; // nodes keep some thousand events
 const SHOWN = 200;
 const COUNTED = [
   ['MODEL_PROMOTED', 'new champion'],
@@ -84,7 +84,7 @@ const named = (text, versions) =>
   text.replace(/(?<!v\d+ \()\b[0-9a-f]{10}\b/g, (digest) => (versions.get(digest) ? `v${versions.get(digest)} (${digest})` : digest));
 
 function Row({ row, times, versions }) {
-  if (row.gap) return html`<tr class="group"><td colspan="3">Events before <${Ago} at=${row.timestamp}
+  if (row.gap) return html`<tr class="group"><td colspan="3">Some events before <${Ago} at=${row.timestamp}
     /> are missing.</td></tr>`;
   const text = named(row.text ?? '', versions) || capital(row.type.toLowerCase().replaceAll('_', ' '));
   const place = placeOf(row);

@@ -26,7 +26,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.play import schemas as play
 
 ROWS_MAX = 1000  # rows per list, as the dashboard's views request them
-EVENTS_MAX = 8000  # most events that are scanned; a node keeps a few thousand
+EVENTS_MAX = 12_000  # most events that are scanned; a node keeps fewer
 STEPS_MAX = 200  # most routine events that are recorded, as opposed to outcomes and problems
 NETS_MAX = 6  # nets per game whose gauntlet and ancestors are recorded
 GAMES_MAX = 24

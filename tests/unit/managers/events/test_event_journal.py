@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from managers.events.base import DataEventType
-from managers.events.catalog import make_event_by_name
+from managers.events.catalog import ModelPromoted, make_event_by_name
 from managers.events.event_journal import (
     BEGINNING,
     LAST,
@@ -208,3 +208,14 @@ def test_a_node_has_its_share_and_readers_go_on():
         ("DAEMON_STARTED", (4, 5)),
     ]
     assert len(journal.after(cursor, 10).entries) == 2
+
+
+def test_results_outlast_routine_events_and_the_gap_is_still_told():
+    journal = EventJournal(kept_max=2)
+    promotion = ModelPromoted.model_construct(seq=1, source="a")
+    published_promotion = promotion.model_copy(update={"seq": None})
+    for event in (local(), promotion, published_promotion, local(), local()):
+        journal.append(event)
+    page = journal.after(BEGINNING, 1)
+    assert (told(page), page.gap) == ([("MODEL_PROMOTED", (1, 0))], True)
+    assert [name for name, _ in told(journal.after(page.next, 10))] == ["DAEMON_STARTED"] * 2
