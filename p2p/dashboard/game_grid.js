@@ -1,6 +1,7 @@
 // The games of a summary as a grid of boards by players. Each game keeps its place, whatever its results.
 import { dollars } from './money.js';
 import { html } from './parts.js';
+import { Command } from './summary.js';
 import { capital, isKnown, num, percent, plural } from './words.js';
 
 const BOARDS = ['square8', 'hex8', 'square19', 'hexagonal'];
@@ -77,5 +78,6 @@ export function GameGrid({ summary, status }) {
     <div class="game-grid" style=${{ '--players': String(players.length) }}>
       ${boards.flatMap((board) => players.map((count) => cell(`${board}_${count}p`)))}
     </div>
-    ${games.some((game) => isKnown(game.dollars)) && html`<p class="t f grid-note">The cost is split by each game's time on rented machines.</p>`}`;
+    <div class="t grid-note"><p class="s"><${Command} statement=${summary.strength} /></p>
+      ${games.some((game) => isKnown(game.dollars)) && html`<p class="f">The cost is split by each game's time on rented machines.</p>`}</div>`;
 }

@@ -17,7 +17,7 @@ const budget = (plan) => ({
   after: 'The budget was changed.',
 });
 
-const END_ALL = {
+export const END_ALL = {
   title: 'Shut down all rented machines',
   text: 'All rented machines are destroyed at once. Games that were not copied to another machine are lost.',
   verb: 'Shut down all machines',

@@ -10,7 +10,7 @@ import { now, useAnswer } from './node.js';
 import { Ago, Head, Lead, Missing, Sign, html } from './parts.js';
 import { didSomething, seatNames, stateAt, useGrowing } from './record.js';
 import { record } from './recorded.js';
-import { PeriodChoice, Summary } from './summary.js';
+import { Command, PeriodChoice, Summary } from './summary.js';
 import { againstBundled, capital, clock, isKnown, netRating, num, percent, plural } from './words.js';
 
 const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
@@ -270,6 +270,7 @@ export function Overview({ place, status, advice }) {
     <${Troubles} problems=${problems} more=${advice.data?.more} />
     ${isFirst && html`<${FirstMinutes} games=${hasGrid ? [] : data.games} reasonToKeepRunning=${findReasonToKeepRunning(data, summary)} />`}
     ${!isFirst && !hasGrid && html`<${GameCards} games=${data.games} summary=${summary} />`}
+    ${!hasGrid && summary?.strength.command && html`<div class="t s grid-note"><p><${Command} statement=${summary.strength} /></p></div>`}
     ${!hasGrid && html`<${Curves} games=${data.games.map(({ game }) => game)} status=${data} />`}
     <div class="two lower">${!isFirst && html`<${LiveBoard} otherwise=${html`<${LatestGame} />`} />`}
       <div class="stack">${activity}</div></div>`;

@@ -1,5 +1,6 @@
 // The top of Overview: what got stronger, what it cost and what to do next. The node writes the sentences.
 import { Act, Remedy } from './dialog.js';
+import { END_ALL } from './money.js';
 import { Lead, Sign, html } from './parts.js';
 import { record } from './recorded.js';
 
@@ -25,11 +26,14 @@ export function PeriodChoice({ defaultSummary, period, onChange }) {
   </select>`;
 }
 
+/** The command that a statement suggests, if it has one. */
+export const Command = ({ statement }) => statement.command && html`${statement.command_intro} <code class="mono">${statement.command}</code>`;
+
 function Cost({ cost }) {
   return html`<section class="panel pad answer" aria-label="Cost">
     <p class="t f caption">Cost${cost.stage !== 'none' && html`<a href="#machines">Rental details</a>`}</p>
-    <h2>${cost.text}</h2>
-    <p class="s">${cost.detail}</p>
+    <div class="spent"><h2>${cost.text}</h2>${cost.command && html`<${Act} request=${END_ALL}>Stop renting<//>`}</div>
+    <p class="s">${cost.detail} ${record && html`<${Command} statement=${cost} />`}</p>
   </section>`;
 }
 
@@ -43,7 +47,7 @@ function NextStep({ recommendation, note }) {
     <div class="advised">
       <div>
         <h2>${isProblem && html`<${Sign} level="bad" label="Problem" />`}${text}</h2>
-        <p class="s">${detail} ${showsCommand && html`<code class="mono">${command}</code>`}</p>
+        <p class="s">${detail} ${showsCommand && html`<${Command} statement=${recommendation} />`}</p>
       </div>
       ${hasBudgetButton && html`<${Act} kind="p" request=${addBudget()}>Add budget<//>`}
       ${!record && html`<${Remedy} remedy=${button} about=${detail} kind=${isProblem ? 'p' : ''} />`}

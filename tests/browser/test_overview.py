@@ -33,6 +33,7 @@ async def check_layout(page):
 async def check_spent_budget(page, prepared):
     await open_night(page, prepared, nights.spent_budget(time.time()))
     await check_layout(page)
+    await shows(page, "ringrift serve --follow /srv/ringrift")
     await page.js(AXE.read_text())
     assert await page.js(FOUND.replace("RULES", "undefined")) == []
 
@@ -53,6 +54,7 @@ async def check_broken_training(page, prepared):
     await open_night(page, prepared, nights.broken_training(time.time()))
     await check_layout(page)
     assert (await page.js(MAIN)).count("the loss is not a finite number") == 1
+    await shows(page, "Stop renting")
 
 
 async def check_start_from_scratch(page, prepared):

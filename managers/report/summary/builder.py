@@ -8,15 +8,19 @@ from managers.rental.ledger import RentalEndCause
 from managers.rental.view_builder import measure_progress
 from managers.report.diagnostics.problems import own_conditions
 from managers.report.status_records import GameStatus, NodeStatus
+from managers.report.summary.commands import suggest_command, suggest_ending_rental
 from managers.report.summary.costs import split_cost, summarize_cost
 from managers.report.summary.inputs import SummaryInputs
 from managers.report.summary.recommendation import recommend
 from managers.report.summary.records import (
     DEFAULT_PERIOD,
     ClusterSummary,
+    CostSummary,
     GameSummary,
     LearningTrend,
+    RentalStage,
     StrengthChange,
+    SummaryStatement,
     parse_period,
 )
 from managers.report.summary.strength import compare_strength, describe_strength_changes
@@ -71,16 +75,35 @@ def build_summary(inputs: SummaryInputs, period: str = DEFAULT_PERIOD) -> Cluste
             )
         )
 
+    recommendation = recommend(inputs, games, blockers)
+    if recommendation.action == "fix" and cost.stage in {RentalStage.STARTING, RentalStage.RUNNING}:
+        cost = _explain_how_spending_ends(inputs, cost)
     return ClusterSummary(
         at=status.at,
         period=period,
         period_text=period_text,
         since=since,
-        strength=describe_strength_changes(games),
+        strength=_summarize_strength(inputs, games),
         cost=cost,
-        recommendation=recommend(inputs, games, blockers),
+        recommendation=recommendation,
         games=tuple(games),
     )
+
+
+def _summarize_strength(inputs: SummaryInputs, games: list[GameSummary]) -> SummaryStatement:
+    statement = describe_strength_changes(games)
+    improved_results = [game.now for game in games if game.change is StrengthChange.STRONGER and game.now is not None]
+    if all(result.is_weaker for result in improved_results):  # `serve` would keep the bundled nets
+        return statement
+    return suggest_command(inputs, statement, "put the champions into your web game", "serve --follow {folder}")
+
+
+def _explain_how_spending_ends(inputs: SummaryInputs, cost: CostSummary) -> CostSummary:
+    if inputs.ledger is not None and inputs.ledger.gains is not None:
+        outlook = "If nothing gains, renting ends by itself."
+    else:
+        outlook = "Renting may continue until the budget is used up."
+    return suggest_ending_rental(inputs, cost.model_copy(update={"detail": f"{cost.detail} {outlook}"}))
 
 
 def _resolve_period(inputs: SummaryInputs, period: str) -> tuple[float, str]:

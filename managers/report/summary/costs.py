@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from managers.rental.ledger import HOUR_S, STAYING, GameUsage, Ledger, RentalEndCause, RentalPhase
 from managers.rental.spending_history import SpendingHistory
 from managers.report.summary.records import CostSummary, RentalStage
-from managers.report.text_format import count_with_noun
+from managers.report.text_format import count_with_noun, format_duration
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import RENTER
 
@@ -133,8 +133,8 @@ def _describe_rental(ledger: Ledger, stage: RentalStage, now: float) -> str:
     cause = find_end_cause(ledger)
     if cause is not None:
         sentences.append(END_TEXTS[cause])
+    rate = total_hourly_cost(ledger, now)
     if ledger.rentals:
-        rate = total_hourly_cost(ledger, now)
         machines = count_with_noun(len(ledger.rentals), "machine")
         verb = "Releasing" if stage is RentalStage.ENDING else "Renting"
         sentences.append(f"{verb} {machines} at {format_dollars(rate)} per hour in total.")
@@ -142,6 +142,9 @@ def _describe_rental(ledger: Ledger, stage: RentalStage, now: float) -> str:
         sentences.append("Nothing is rented now.")
     if cause == BUDGET_USED_UP and ledger.unspent_dollars:
         sentences.insert(1, "The rest was a reserve for shutting down.")
+    elif rate and not stage.is_over:
+        duration = format_duration(HOUR_S * ledger.unspent_dollars / rate)
+        sentences.append(f"{format_dollars(ledger.unspent_dollars)} is left, about {duration} at this rate.")
     else:
         sentences.append(f"{format_dollars(ledger.unspent_dollars)} of the budget is left.")
     return " ".join(sentences)

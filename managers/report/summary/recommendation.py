@@ -9,9 +9,10 @@ from managers.rental.ledger import RentalEndCause
 from managers.report.diagnostics.advice import JOBS, MACHINES, build_advice
 from managers.report.diagnostics.advice_records import Advice, RemedyButton
 from managers.report.diagnostics.problems import LEARNING, has_schedulable_workers, own_conditions
+from managers.report.summary.commands import suggest_command, suggest_ending_rental
 from managers.report.summary.costs import find_end_cause, find_rental_stage
 from managers.report.summary.inputs import SummaryInputs
-from managers.report.summary.records import GameSummary, LearningTrend, Recommendation, RentalStage
+from managers.report.summary.records import GameSummary, LearningTrend, Recommendation, RentalStage, StrengthChange
 from managers.report.text_format import as_sentence, join_names
 from managers.runtime.condition import ConditionType
 from ringrift_core.config.net_sizes import list_larger_sizes
@@ -29,11 +30,11 @@ def recommend(inputs: SummaryInputs, games: Sequence[GameSummary], blockers: Map
     """Return the first recommendation that applies. `blockers` says why each blocked game is blocked."""
     advice = build_advice(inputs.status)
     active_games = [game for game in games if game.trend is not LearningTrend.PAUSED]
-    if fix := _fix_cluster(advice) or _fix_blocked_games(advice, blockers) or _fix_rental(inputs, active_games):
+    if fix := _fix_cluster(advice) or _fix_blocked_games(inputs, advice, blockers) or _fix_rental(inputs, active_games):
         return fix
     if not active_games:
-        text = "Resume a game: training is paused."
-        return Recommendation(action="resume", text=text, command="ringrift config resume-game GAME", button=SETTINGS)
+        resume = Recommendation(action="resume", text="Resume a game: training is paused.", button=SETTINGS)
+        return suggest_command(inputs, resume, "resume one", "config resume-game --data-dir {folder} GAME")
 
     stage = find_rental_stage(inputs.ledger)
     if stage is RentalStage.STARTING and inputs.status.running:
@@ -53,7 +54,7 @@ def _fix_cluster(advice: Advice) -> Recommendation | None:
     )
 
 
-def _fix_blocked_games(advice: Advice, blockers: Mapping[str, str]) -> Recommendation | None:
+def _fix_blocked_games(inputs: SummaryInputs, advice: Advice, blockers: Mapping[str, str]) -> Recommendation | None:
     names = list(blockers)
     problem = advice.headline_row or next((row for row in advice.advice if row.id in BLOCKED_ADVICE), None)
     if not names and advice.headline_row is None:
@@ -66,8 +67,8 @@ def _fix_blocked_games(advice: Advice, blockers: Mapping[str, str]) -> Recommend
     else:
         text = "Fix this first: no game can learn."
     if problem is None:  # only a running voter has advice about jobs
-        detail = as_sentence(blockers[names[0]])
-        return Recommendation(action="fix", text=text, detail=detail, command="ringrift jobs", button=JOBS)
+        fix = Recommendation(action="fix", text=text, detail=as_sentence(blockers[names[0]]), button=JOBS)
+        return suggest_command(inputs, fix, "see the jobs", "jobs --data-dir {folder}")
     detail = f"{problem.text} {problem.why}"
     return Recommendation(action="fix", text=text, detail=detail, button=problem.remedy, covered_advice=(problem.id,))
 
@@ -93,30 +94,34 @@ def _stop_at_plateau(inputs: SummaryInputs, games: Sequence[GameSummary]) -> Rec
         text = "Stop here: the latest spending bought no measured gain."
     else:
         return None
+    if all(game.change is StrengthChange.NO_CHAMPION for game in games):
+        text = "Stop here: training has produced no champion."
 
     # Find out what keeps the nets from growing, since a larger net is the loop's own remedy for a plateau.
     could_serve_larger_net = any(_could_serve_larger_net(inputs, game.game) for game in games)
     has_had_gpus = find_rental_stage(inputs.ledger) is not RentalStage.NONE or gpu_trainers(
         inputs.state, inputs.settings
     )
+    is_size_the_limit = could_serve_larger_net and inputs.settings.training.size != "auto"
+    is_paying = find_rental_stage(inputs.ledger) is RentalStage.RUNNING
     button = EXPERIMENTS
-    command = ""
     remedy = "To get further, test other training settings in an experiment."
-    if could_serve_larger_net and inputs.settings.training.size != "auto":
+    if is_size_the_limit:
         remedy = "The size of the nets is fixed; to get further, let them grow."
-        command = "ringrift config set training.size=auto"
         button = SETTINGS
     elif could_serve_larger_net and not has_had_gpus:
         remedy = "To get further, add one GPU, so that a larger net can be trained."
         button = MACHINES
-    if find_rental_stage(inputs.ledger) is RentalStage.RUNNING:
+    if is_paying:
         remedy += " First end the rental, which is still costing money."
-        command = "ringrift rent --end-all"
         button = MACHINES
     detail = f"More time or more of the same machines is unlikely to help. {remedy}"
-    return Recommendation(
-        action="stop", text=text, detail=detail, command=command, button=button, covered_advice=(PLATEAU_ADVICE,)
-    )
+    stop = Recommendation(action="stop", text=text, detail=detail, button=button, covered_advice=(PLATEAU_ADVICE,))
+    if is_paying:
+        return suggest_ending_rental(inputs, stop)
+    if is_size_the_limit:
+        return suggest_command(inputs, stop, "do so", "config set --data-dir {folder} training.size=auto")
+    return stop
 
 
 def _could_serve_larger_net(inputs: SummaryInputs, game: str) -> bool:
@@ -131,7 +136,7 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
     status = inputs.status
     gaining = [game.game for game in games if game.trend is LearningTrend.GAINING]
     levelled_off = [game.game for game in games if game.trend is LearningTrend.LEVELLED_OFF]
-    details = [f"Levelled off: {join_names(levelled_off)}."] if levelled_off else []
+    details = [_describe_levelled_off(inputs, levelled_off, stage)] if levelled_off else []
     # The trends already say which games are not improving.
     covered_advice = (PLATEAU_ADVICE,) if levelled_off else ()
     if len(gaining) > 1:
@@ -143,20 +148,18 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         details += [condition.message for condition in own_conditions(status, ConditionType.NO_IMPROVEMENT)]
         details.append("There are too few tests to show further gains or a plateau.")
 
-    command = ""
+    ledger = inputs.ledger
     efficiency = status.gpu_efficiency
     if stage.is_over:
         text = f"Add budget to continue: {reason}." if gaining else "Add only a small budget: the trend is unclear."
-        allowance = None if inputs.ledger is None else inputs.ledger.allowance
-        amount = f"{allowance.dollars:g}" if gaining and allowance is not None else "DOLLARS"
-        command = f"ringrift rent --budget {amount}"
-        if not status.running:  # a start with the same amount would count as a restart, and renew nothing
+        # Unless Ctrl-C has closed the rental, a start with the same amount counts as a restart and renews nothing.
+        if not status.running and ledger is not None and not ledger.is_closed:
             details.append("Start the node first.")
-        elif has_schedulable_workers(status):
+        elif status.running and has_schedulable_workers(status):
             details.append("Until then, only your own machines are training.")
     elif not status.running:
         text = f"Start the node again: {reason}."
-        if inputs.ledger is not None and inputs.ledger.rentals:
+        if ledger is not None and ledger.rentals:
             details.append("Machines were still rented when it stopped, so the cost may be higher by now.")
     elif efficiency is not None and efficiency.needs_attention:
         text = "Fix this first: paid GPU time is being wasted."
@@ -166,13 +169,32 @@ def _continue(inputs: SummaryInputs, games: Sequence[GameSummary], stage: Rental
         text = f"Keep going: {reason}."
         if _is_training_the_bottleneck(inputs, games):
             details.append("Training is the bottleneck, so more selfplay machines would add little.")
-    return Recommendation(
+    recommendation = Recommendation(
         action="add_budget" if stage.is_over else "continue",
         text=text,
         detail=" ".join(details),
-        command=command,
         covered_advice=covered_advice,
     )
+    return _suggest_budget(inputs, recommendation, is_gaining=bool(gaining)) if stage.is_over else recommendation
+
+
+def _suggest_budget(inputs: SummaryInputs, recommendation: Recommendation, *, is_gaining: bool) -> Recommendation:
+    allowance = None if inputs.ledger is None else inputs.ledger.allowance
+    amount = f"{allowance.dollars:.10g}" if is_gaining and allowance is not None else "DOLLARS"
+    purpose = "allow a new amount from now on, in place of what is left"
+    return suggest_command(inputs, recommendation, purpose, "rent --data-dir {folder} --budget " + amount)
+
+
+def _describe_levelled_off(inputs: SummaryInputs, games: Sequence[str], stage: RentalStage) -> str:
+    """Name the games that have levelled off, and say whether they still cost money."""
+    names = join_names(games)
+    if stage.is_over:
+        return f"Levelled off, but tried again with a new budget: {names}."
+    if stage is not RentalStage.RUNNING:
+        return f"Levelled off: {names}."
+    if set(games) <= set(inputs.state.rental_paused_games):
+        return f"Levelled off, so rented machines skip the selfplay of {names}."
+    return f"Levelled off, but still paid for: {names}."
 
 
 def _is_training_the_bottleneck(inputs: SummaryInputs, games: Sequence[GameSummary]) -> bool:

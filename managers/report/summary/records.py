@@ -70,6 +70,7 @@ class StrengthComparison(StateRecord):
     elo_change: float | None = None  # null unless the change is measured and neither rating is only a bound
     has_unrated_champion: bool = False  # if so, `now` belongs to the latest champion that has a rating
     new_champions: int = 0  # without the bundled net, and without champions that were rolled back
+    is_partial: bool = False  # the period began before the oldest champion that the state remembers
     curve: tuple[WinRatePoint, ...] = ()
 
 
@@ -88,6 +89,8 @@ class SummaryStatement(StateRecord):
 
     text: Line
     detail: LongLine = ""
+    command: LongLine = ""  # a command that the reader may want to run
+    command_intro: Line = ""  # what that command is for, and on which node to run it
 
 
 class CostSummary(SummaryStatement):
@@ -101,7 +104,6 @@ class Recommendation(SummaryStatement):
     """The one thing to do next."""
 
     action: Literal["fix", "resume", "wait", "continue", "add_budget", "stop"]
-    command: Line = ""  # a command that carries it out
     button: RemedyButton | None = None
     covered_advice: tuple[Line, ...] = ()  # the ids of the rows of `/advice` that would only repeat it
 

@@ -12,7 +12,7 @@ from managers.report.summary.records import (
 )
 from managers.report.text_format import count_with_noun, join_names
 from managers.state.records.ladder_ratings import LadderRating
-from managers.state.records.learners import Learner, Reign
+from managers.state.records.learners import REIGNS_MAX, Learner, Reign
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
@@ -65,6 +65,7 @@ def compare_strength(learner: Learner, since: float) -> StrengthComparison:
         elo_change=_measure_elo_change(change, then, now),
         has_unrated_champion=has_unrated_champion,
         new_champions=len(new_reigns),
+        is_partial=learner.reigns[0].replaced is not None and since < learner.reigns[0].at,
         curve=_build_curve(learner, start_reign or reigns[0]),
     )
 
@@ -128,7 +129,10 @@ def _has_second_proof(learner: Learner, since: float, then: LadderRating, now: L
 def _measure_elo_change(change: StrengthChange, then: LadderRating | None, now: LadderRating) -> float | None:
     if then is None or then.bound or now.bound or change not in {StrengthChange.STRONGER, StrengthChange.WEAKER}:
         return None
-    return now.elo - then.elo
+    # The Elo also rests on other opponents, so it can disagree with the match against the bundled net.
+    elo_change = now.elo - then.elo
+    agrees = elo_change > 0 if change is StrengthChange.STRONGER else elo_change < 0
+    return elo_change if agrees else None
 
 
 def _build_curve(learner: Learner, start_reign: Reign) -> tuple[WinRatePoint, ...]:
@@ -152,6 +156,8 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
 
     champion_count = sum(game.new_champions for game in games)
     details = [f"{count_with_noun(champion_count, 'new champion')}." if champion_count else "No new champions."]
+    if any(game.is_partial for game in games):
+        details.append(f"This covers only the latest {REIGNS_MAX} champions of a game.")
     if len(games) == 1:
         details += _describe_results(games[0])
         text = SINGLE_GAME_TEXTS[games[0].change].format(game=games[0].game)
@@ -160,6 +166,8 @@ def describe_strength_changes(games: Sequence[GameSummary]) -> SummaryStatement:
     elo_gains = sorted({round(game.elo_change, -1) for game in games if game.elo_change and game.elo_change > 0})
     if len(elo_gains) > 1:
         details.insert(0, f"The measured gains are about {elo_gains[0]:.0f} to {elo_gains[-1]:.0f} Elo.")
+    elif elo_gains:
+        details.insert(0, f"The measured gain is about {elo_gains[0]:.0f} Elo.")
     caveats = {
         "Weaker than before": [game.game for game in games if game.change is StrengthChange.WEAKER],
         "Below the bundled net": [game.game for game in games if game.now is not None and game.now.is_weaker],

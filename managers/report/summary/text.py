@@ -5,11 +5,8 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 
 
 def list_statements(summary: ClusterSummary) -> dict[str, SummaryStatement]:
-    """Return the three answers by their titles. The recommendation's command is added to its details."""
-    recommendation = summary.recommendation
-    command = f" Run: {recommendation.command}" if recommendation.command else ""
-    next_step = SummaryStatement(text=recommendation.text, detail=recommendation.detail + command)
-    return {"Strength": summary.strength, "Cost": summary.cost, "Next step": next_step}
+    """Return the three answers by their titles."""
+    return {"Strength": summary.strength, "Cost": summary.cost, "Next step": summary.recommendation}
 
 
 def format_win_rate(result: BundledNetResult) -> str:
@@ -20,8 +17,11 @@ def format_win_rate(result: BundledNetResult) -> str:
 
 def format_summary(summary: ClusterSummary) -> str:
     """Format the three answers, followed by a line for each game that has a result."""
-    statements = list_statements(summary).items()
-    lines = [f"{title}: {statement.text} {statement.detail}".rstrip() for title, statement in statements]
+    lines = []
+    for title, statement in list_statements(summary).items():
+        lines.append(f"{title}: {statement.text} {statement.detail}".rstrip())
+        if statement.command:
+            lines.append(f"{statement.command_intro} {statement.command}")
     if any(game.now is not None for game in summary.games):
         lines.append("Wins against the bundled net, with 95 % intervals:")
     for game in summary.games:

@@ -1,4 +1,4 @@
-"""`ringrift-p2p status`, which shows how a running node is doing, and `probe`, a container's health check."""
+"""`ringrift status`, which shows how a running node is doing, and `probe`, a container's health check."""
 
 import time
 from collections.abc import Callable
@@ -18,7 +18,7 @@ from p2p.cli.target_node import (
     parse_response,
     resolve_node_target,
 )
-from p2p.transport.client.errors import NodeRefusal
+from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
@@ -35,7 +35,9 @@ PeriodOption = Annotated[
     typer.Option("--period", help="What to summarize: budget (since the last rent --budget), all, or a time like 12h."),
 ]
 SummaryOption = Annotated[bool, typer.Option("--summary", help="Show only the summary, also with --json.")]
-NO_SUMMARY = "note: no summary is available from this address; it needs the main port of a node of 0.5.0 or later"
+NO_SUMMARY = (
+    "note: no summary is available from this address; it needs the main port of a healthy node of 0.5.0 or later"
+)
 
 
 def status(
@@ -53,36 +55,49 @@ def status(
 
     def render(content: bytes) -> "RenderableType":
         from managers.report.summary.records import ClusterSummary
-        from p2p.cli.views.summary import add_target_option, render_summary
+        from p2p.cli.views.summary import render_summary
 
         if only_summary:
-            return render_summary(add_target_option(parse_response(ClusterSummary, content), url, data_dir))
-        summary = _fetch_summary(node, summary_path)
-        if summary is not None:
-            summary = add_target_option(summary, url, data_dir)
-        return render_node_status(content, summary)
+            return render_summary(parse_response(ClusterSummary, content))
+        return render_node_status(content, _fetch_summary(node, summary_path))
 
     if watch:
         watch_status(node, render, WATCH_S, as_json=as_json, path=path)
         return
     with pause_gc_for_imports():
-        content = call_node(node, path)
+        content = _fetch_or_read_stored(node, path) if only_summary else call_node(node, path)
         if as_json:
             typer.echo(content)
         else:
             make_console().print(render(content))
 
 
+def _fetch_or_read_stored(node: NodeTarget, path: str) -> bytes:
+    """Request a path from a node, or read the response from its folder if it is stopped."""
+    try:
+        return call_node(node, path)
+    except NodeNotRunningError:
+        if node.http is not None:
+            raise
+    from p2p.cli.report.stopped_node import load_offline_node
+
+    responder = load_offline_node(node.data_dir)
+    typer.echo("note: no node is running, so this summary comes from its folder", err=True)
+    return responder.handle_get(path)
+
+
 def _fetch_summary(node: NodeTarget, path: str) -> "ClusterSummary | None":
-    """Request the summary. Return None if the node does not offer it, like 0.4.0 or a node's metrics port."""
+    """Request the summary. Return None if the node fails to build it, or does not offer it, like 0.4.0."""
     from managers.report.summary.records import ClusterSummary
 
     try:
         return parse_response(ClusterSummary, call_node(node, path))
     except NodeRefusal as error:
-        if error.status == HTTPStatus.NOT_FOUND:
-            return None
-        raise
+        if error.status == HTTPStatus.BAD_REQUEST:  # the period is invalid
+            raise
+        if error.status != HTTPStatus.NOT_FOUND:
+            typer.echo(f"warning: no summary: {error}", err=True)
+        return None
 
 
 def render_node_status(content: bytes, summary: "ClusterSummary | None" = None) -> "RenderableType":

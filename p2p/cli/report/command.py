@@ -36,7 +36,7 @@ def report(
     from managers.report.summary.records import ClusterSummary, parse_period
     from p2p.cli.report.capture import ResponseRecorder, capture_dashboard_responses
     from p2p.cli.report.packer import build_report_page
-    from p2p.cli.views.summary import add_target_option, render_summary
+    from p2p.cli.views.summary import render_summary
     from ringrift_core.storage import write_atomic
 
     parse_period(period)
@@ -58,9 +58,7 @@ def report(
     if recorder.left_out:
         typer.echo(f"left out: {recorder.left_out} older games and logs, because of the size or time limit")
     if summary is not None:
-        # In a local cluster, the node's folder is a subfolder of --data-dir.
-        node_folder = None if data_dir is None else Path(status.data_dir)
-        make_console().print("", render_summary(add_target_option(summary, url, node_folder)))
+        make_console().print("", render_summary(summary))
 
 
 def live_or_offline_fetcher(node: NodeTarget) -> Callable[[str], bytes]:

@@ -1,8 +1,5 @@
 """Renders the summary of a period for a terminal: three answers, then a row for each game."""
 
-import shlex
-from pathlib import Path
-
 from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
@@ -15,19 +12,6 @@ WIN_RATE_NOTE = "Wins are against the bundled net, with 95 % intervals; an equal
 COST_NOTE = "The cost is split by each game's time on rented machines."
 
 
-def add_target_option(summary: ClusterSummary, url: str | None, data_dir: Path | None) -> ClusterSummary:
-    """Add the user's --url or --data-dir to the recommended command.
-
-    Without that option, the command could reach another node, and `rent` could start a new cluster.
-    """
-    recommendation = summary.recommendation
-    if not recommendation.command or (url is None and data_dir is None):
-        return summary
-    option = ("--data-dir", str(data_dir)) if url is None else ("--url", url)
-    recommendation = recommendation.model_copy(update={"command": f"{recommendation.command} {shlex.join(option)}"})
-    return summary.model_copy(update={"recommendation": recommendation})
-
-
 def render_summary(summary: ClusterSummary) -> RenderableType:
     """Render a whole summary."""
     answers = Grid.grid(padding=(0, 2, 0, 0))
@@ -38,6 +22,8 @@ def render_summary(summary: ClusterSummary) -> RenderableType:
         is_problem = summary.recommendation.action == "fix" and statement.text == summary.recommendation.text
         style = "bold red" if is_problem else "bold"
         answers.add_row(title, Text.assemble((statement.text, style), " ", statement.detail))
+        if statement.command:
+            answers.add_row("", Text(f"{statement.command_intro}\n  {statement.command}"))
     if all(game.now is None for game in summary.games):
         return Group(answers, "")
 

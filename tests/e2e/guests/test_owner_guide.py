@@ -106,11 +106,12 @@ def follow_guide(commands, cloud):
         assert read_owner_ledger().unspent_dollars == pytest.approx(20, abs=1)
         run_command(end_all)
         assert not market.existing()
-        assert "ringrift rent --budget DOLLARS --data-dir data" in " ".join(run_command(status).split())
+        # Long lines are wrapped, so compare without whitespace.
+        suggestion = "".join(f"ringrift rent --data-dir {DATA.absolute()} --budget DOLLARS".split())
+        assert suggestion in "".join(run_command(status).split())
         run_command(backup)
 
-    stopped_node_summary = " ".join(run_command(report).split())
-    assert f"ringrift rent --budget DOLLARS --data-dir {DATA.absolute()}" in stopped_node_summary
+    assert suggestion in "".join(run_command(report).split())
     check_served_moves(serve)
 
 

@@ -11,7 +11,7 @@ from math import log10
 
 from managers.cluster.learning_watchdog import LearningWatchdog, LearningWatchdogInputs
 from managers.deciders.decision import backoff_condition
-from managers.rental.ledger import GameUsage, Ledger, Rental, RentalEndCause, RentalPhase
+from managers.rental.ledger import GainTracking, GameUsage, Ledger, Rental, RentalEndCause, RentalPhase
 from managers.rental.plan_edits import grant_allowance
 from managers.rental.spending_history import SpendingHistory
 from managers.report.diagnostics.outages import STARTUP_S, MemberReachability, OutageDetector
@@ -134,7 +134,8 @@ class Night:
         """What the owner's node knows in the morning."""
         state = self.cluster.state.model_copy(update={"learners": dict(self.learners), "now": self.now})
         games = tuple(self.learners)
-        settings = Settings.model_validate({"games": games, "node": {"node_id": "owner"}, **self.settings})
+        node = {"node_id": "owner", "data_dir": "/srv/ringrift"}
+        settings = Settings.model_validate({"games": games, "node": node, **self.settings})
         detector = OutageDetector()
         view = MemberReachability(state, reachable=state.members, ledger=self.ledger)
         detector.update(0.0, view)
@@ -167,6 +168,7 @@ def good_night(now: float = MORNING) -> Night:
     night = Night(now)
     _train_with_mixed_results(night)
     night.spend(31.4, machines=10)
+    night.cluster.state = night.cluster.state.model_copy(update={"rental_paused_games": (GAMES[0], GAMES[7])})
     return night
 
 
@@ -195,6 +197,9 @@ def broken_training(now: float = MORNING) -> Night:
     for game in GAMES:
         night.train(game, ())
     night.spend(6.1, machines=2)
+    dollars = {"budget_dollars": 50, "start_dollars": 0, "renewed_dollars": 0}
+    tracking = GainTracking(since=night.start, renewed_at=night.start, settings_revision=0, machines=2, **dollars)
+    night.ledger = night.ledger.model_copy(update={"gains": tracking})
     night.cluster.now = now - 60
     for game in GAMES * Settings().safety.max_consecutive_failures:
         night.cluster.fail_job(night.cluster.enqueue_training(game), "the loss is not a finite number")

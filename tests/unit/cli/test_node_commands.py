@@ -360,3 +360,9 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
     monkeypatch.setattr("p2p.cli.node_commands.status.call_node", answer)
     watch_status(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]
+
+
+def test_status_is_shown_even_if_the_summary_fails():
+    failure = (500, {"error": {"code": "internal", "message": "the disk hangs"}})
+    with RecordedNode({"GET /status": STATUS, "GET /summary": failure}) as node:
+        assert GAME in run(node, "status")

@@ -11,6 +11,7 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger
 from managers.rental.ledger_storage import write_ledger
+from p2p.cli.node_commands import status as status_command
 from p2p.cli.report import command
 from p2p.cli.report.capture import ResponseRecorder, capture_dashboard_responses
 from p2p.cli.report.command import report, validate_output_file
@@ -119,3 +120,6 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
     assert record["answers"].keys() >= {"advice", "models", "jobs"}
     assert "error" in record["answers"]["nodes"]
     assert record["answers"]["summary"]["cost"]["dollars"] == record["answers"]["costs"]["dollars"] == 12.5
+
+    status_command.status(data_dir=data, only_summary=True)
+    assert "$12.50 spent." in capsys.readouterr().out

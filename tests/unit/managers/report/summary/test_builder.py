@@ -6,12 +6,13 @@ import pytest
 from rich.console import Console
 
 from managers.rental.ledger import RentalEndCause, RentalPhase
-from managers.rental.plan_edits import grant_allowance
+from managers.rental.plan_edits import close_rental, grant_allowance
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.notification_planning import TEXT_MAX
 from managers.report.summary.builder import build_summary
 from managers.report.summary.costs import USAGE_INTERVALS_MAX, record_game_usage, split_cost
 from managers.report.summary.text import format_summary
+from managers.state.records.learners import NetStatus
 from p2p.cli.node_commands.status import render_node_status
 from ringrift_core.errors import InvalidArgumentError
 from tests.support.builders import nights
@@ -104,7 +105,7 @@ def test_failing_jobs_are_printed_once_and_get_no_forecast():
 def test_a_plateau_ends_a_running_rental_unless_it_is_older_than_the_budget():
     night = one_game(failed_tests=24)
     night.spend(9.0, machines=2)
-    assert build_summary(night.inputs()).recommendation.command == "ringrift rent --end-all"
+    assert build_summary(night.inputs()).recommendation.command == "ringrift rent --data-dir /srv/ringrift --end-all"
     night.ledger = grant_allowance(night.ledger, 20, ["vast"], night.now)
     assert build_summary(night.inputs()).games[0].trend == "unclear"
 
@@ -137,3 +138,62 @@ def test_the_cost_is_split_by_the_jobs_on_rented_machines_within_the_period():
     assert len(ledger.game_usage) == USAGE_INTERVALS_MAX
     assert split_cost(ledger, 8.0, since=0.0) == pytest.approx({GAME: 5.0, OTHER_GAME: 3.0})
     assert split_cost(ledger, 4.0, since=start) == pytest.approx({GAME: 1.0, OTHER_GAME: 3.0})
+
+
+@pytest.mark.parametrize(("renter", "folder"), [("owner", "'/my data'"), ("laptop", "<its data folder>")])
+def test_a_suggested_budget_names_the_renting_node_and_its_folder(renter, folder):
+    night = one_game(node={"node_id": "owner", "data_dir": "/my data"})
+    night.ledger = night.ledger.model_copy(update={"exhausted_budget": 50.0, "node": renter})
+    text = format_summary(build_summary(night.inputs()))
+    assert f"run on {renter}: ringrift rent --data-dir {folder} --budget 50\n" in text
+
+
+@pytest.mark.parametrize(("follows_gains", "outlook"), [(True, "ends by itself"), (False, "until the budget")])
+def test_a_blocked_rental_says_how_spending_ends(follows_gains, outlook):
+    inputs = nights.broken_training().inputs()
+    if not follows_gains:
+        inputs = replace(inputs, ledger=inputs.ledger.model_copy(update={"gains": None}))
+    cost = build_summary(inputs).cost
+    assert "$43.90 is left, about 2 days at this rate." in cost.detail
+    assert outlook in cost.detail
+    assert cost.command.endswith("--end-all")
+
+
+@pytest.mark.parametrize(("elo", "command"), [(150, "ringrift serve --follow /srv/ringrift"), (10, "")])
+def test_only_stronger_players_are_offered_for_the_web_game(elo, command):
+    assert build_summary(one_game((elo,)).inputs()).strength.command == command
+
+
+def test_equal_gains_keep_their_size():
+    assert "about 90 Elo" in build_summary(nights.plateau().inputs()).strength.detail
+
+
+def test_levelled_off_games_are_called_free_only_if_the_renter_has_paused_them():
+    inputs = nights.good_night().inputs()
+    assert "so rented machines skip" in build_summary(inputs).recommendation.detail
+    unpaused = replace(inputs, state=inputs.state.model_copy(update={"rental_paused_games": ()}))
+    assert "but still paid for" in build_summary(unpaused).recommendation.detail
+
+
+def test_after_ctrl_c_the_rent_command_is_enough_to_continue():
+    night = one_game()
+    night.ledger = close_rental(night.ledger, night.now)
+    inputs = night.inputs()
+    stopped = replace(inputs, status=inputs.status.model_copy(update={"running": False}))
+    assert "Start the node" not in build_summary(stopped).recommendation.detail
+
+
+def test_a_game_that_never_learned_is_not_said_to_have_levelled_off():
+    night = Night()
+    for hour in range(1, 9):
+        night.add_net(GAME, hour, NetStatus.NOT_PASSED)
+    night.ledger = night.ledger.with_end(RentalEndCause.NO_GAINS, "a reason", night.now)
+    assert build_summary(night.inputs()).recommendation.text == "Stop here: training has produced no champion."
+
+
+@pytest.mark.parametrize(("period", "is_partial"), [("budget", True), ("all", True), ("1h", False)])
+def test_a_period_beyond_the_remembered_champions_says_so(period, is_partial):
+    night = one_game((60, 120, 180))
+    learner = night.learners[GAME]
+    night.learners[GAME] = learner.model_copy(update={"reigns": learner.reigns[2:]})
+    assert ("latest 200 champions" in build_summary(night.inputs(), period).strength.detail) is is_partial

@@ -90,3 +90,11 @@ def test_elo_decides_where_win_rates_are_saturated():
 def test_a_long_curve_keeps_both_ends():
     curve = compare(night_with(*[120] * 40, 150)).curve
     assert (len(curve), curve[0].share, curve[-1].share) == (CURVE_POINTS_MAX, 0.5, 0.75)
+
+
+def test_a_stronger_champion_never_shows_a_loss_of_elo():
+    night = night_with()
+    digest = night.promote(GAME, 1, 130)
+    ratings = night.learners[GAME].ladder_ratings
+    ratings[digest] = ratings[digest].model_copy(update={"elo": rating_for_wins(GAME, 98).elo})
+    assert (compare(night).change, compare(night).elo_change) == ("stronger", None)
