@@ -10,6 +10,7 @@ from managers.events import catalog
 from managers.events.base import CustomEvent, DataEventType, Event
 from managers.events.records import Importance, short_digest
 from managers.runtime.condition import Severity
+from managers.runtime.health import describe_service_state
 from ringrift_core.evaluation.gate.roles import ABLATIONS, OpponentRole
 
 OUTCOMES = frozenset(
@@ -64,7 +65,6 @@ NODE_EVENT_TYPES = frozenset(
 )
 GB = 1e9
 EXTRA_PERIOD = re.compile(r"(?<=[^.\s/][.!?…])\.(?=\s|$)")  # follows a quoted reason that already ends a sentence
-SERVICE_STATES = {"failed": "has failed", "backoff": "is waiting to restart", "abandoned": "did not stop in time"}
 
 
 def event_importance(event: Event) -> Importance:
@@ -139,7 +139,7 @@ def _describe_service(event: catalog.DaemonStatusChanged) -> str:
     if not _is_service_down(event):
         return f"{event.daemon}{_format_node_suffix(event)} is running again."
     reason = "" if event.reason is None else f": {event.reason}"
-    state = "is stalled" if event.stalled else SERVICE_STATES.get(event.status, f"is {event.status}")
+    state = describe_service_state(event.status, is_stalled=event.stalled)
     return f"{event.daemon}{_format_node_suffix(event)} {state}{reason}."
 
 

@@ -138,6 +138,8 @@ def _may_have_run_before(state: ClusterState, job: Job) -> bool:
 
 def _describe_candidate(learner: Learner) -> WeightedText:
     net = next(reversed(learner.nets.values()))
+    if net.job is None:  # it is a bundled or an uploaded net
+        return "outcome", f"net {format_net_name(learner, net.sha256)} was added"
     return "outcome", f"candidate {format_net_name(learner, net.sha256)} is ready"
 
 

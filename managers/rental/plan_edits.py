@@ -115,6 +115,7 @@ def find_plan_differences(plan: RentalPlan, other: RentalPlan) -> list[str]:
 def describe_plan_values(plan: RentalPlan, names: Iterable[str]) -> str:
     """Format the named values of a plan as settings."""
     values = {**dict(plan), "machines": [f"({request.label})" for request in plan.machines]}
+    values["budget_dollars"] = round(plan.budget_dollars, 2)  # it may include what was spent before
     return ", ".join(f"rental.{name} = {format_yaml_value(values[name])}" for name in names)
 
 

@@ -9,6 +9,7 @@ from managers.state.printable_line import Line, LongLine
 from managers.state.records.base import StateRecord
 
 HEALTHY_STATES = frozenset({ServiceState.RUNNING, ServiceState.DONE})
+STATE_TEXTS = {"failed": "has failed", "backoff": "is waiting to restart", "abandoned": "did not stop in time"}
 
 
 class Health(StateRecord):
@@ -63,6 +64,11 @@ def degrades_health(condition: Condition) -> bool:
     return condition.needs_attention and condition.type not in {ConditionType.NODE_DOWN, ConditionType.NO_COMPUTE}
 
 
+def describe_service_state(state: str, *, is_stalled: bool) -> str:
+    """Describe a service's state in words that follow its name."""
+    return "is stalled" if is_stalled else STATE_TEXTS.get(state, f"is {state}")
+
+
 def _describe_service_problem(service: ServiceStatus) -> str:
-    problem = "is stalled" if service.stalled else f"is {service.state.value}"
+    problem = describe_service_state(service.state.value, is_stalled=service.stalled)
     return f"{problem}: {service.last_error}" if service.last_error else problem

@@ -129,8 +129,9 @@ async def _end_rental(
 
     machine_count = len(renting.ledger.rentals)
     if machine_count:
+        drain_time = "1 minute" if settings.drain_minutes == 1 else f"{settings.drain_minutes:g} minutes"
         display.show_message(
-            f"ending the rental: the machines have up to {settings.drain_minutes:g} minutes to hand over their games; "
+            f"ending the rental: the machines have up to {drain_time} to hand over their games; "
             "press Ctrl-C again to destroy them at once"
         )
     limit_s = MINUTE_S * settings.drain_minutes + settings.lag_seconds + shutdown_reserve_s(settings, machine_count)

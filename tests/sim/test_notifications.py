@@ -20,6 +20,7 @@ from p2p.notify.webhook import Webhook
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.builders.statuses import NOW, champion_status, game_status
 from tests.support.system.virtual_time import run_virtual
+from tests.unit.managers.experiments.test_experiments import Lab
 
 URLS = {"notify.url": "http://127.0.0.1/first"}
 BACKUP = Condition(type=ConditionType.BACKUP_STALLED, message="The backup is overdue.", remedy="Check the disk.")
@@ -386,3 +387,24 @@ async def test_a_delayed_announcement_keeps_its_kind(world):
     (payload,) = world.payloads
     assert payload["text"].startswith("Delayed")
     assert payload["kind"] == "champion"
+
+
+@virtual
+async def test_a_resolution_does_not_quote_the_figure_of_the_alarm(world):
+    await world.form()
+    world.leader_conditions = [Condition(type=ConditionType.GPU_TIME_WASTED, message="54 % reached training.")]
+    assert await world.collect() == ["54 % reached training."]
+    world.leader_conditions = []
+    assert await world.collect() == ["Resolved: Paid GPU time was being wasted."]
+
+
+@virtual
+async def test_the_verdict_of_an_experiment_reaches_the_webhook_once(world):
+    await world.form()
+    lab = Lab()
+    lab.start(share=1, seeds=3)
+    lab.finish()
+    experiment = lab.state.experiments[1].model_copy(update={"ended_at": clock()})
+    world.change(experiments={1: experiment})
+    (text,) = await world.collect()
+    assert "experiment 1: training.learning_rate=0.003 is better than the base" in text

@@ -117,7 +117,10 @@ def _plateau_headline(status: NodeStatus, problems: Sequence[AdviceEntry]) -> He
 
 
 def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> Headline | None:
-    """Say which games improved recently, if several are trained."""
+    """Say which games have earned a new champion recently, if several are trained.
+
+    Passing the gate is enough for this, so the text leaves it to the summary to call a game stronger.
+    """
     champions = _champions_newest_first(status)
     improved_games = [game for game, champion in champions if _has_improved_recently(champion, status.at)]
     if len(status.games) < 2 or not improved_games:
@@ -127,9 +130,9 @@ def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> 
     unimproved = [(game, champion) for game, champion in champions if game not in improved_games]
     if len(unimproved) == 1:
         game, champion = unimproved[0]
-        parts.append(f"{game} has not {text_format.format_since(plateau_start(champion), status.at)}")
+        parts.append(f"{game} has not improved {text_format.format_since(plateau_start(champion), status.at)}")
     elif unimproved:
-        parts.append(f"{join_names([game for game, _ in unimproved])} have not")
+        parts.append(f"{join_names([game for game, _ in unimproved])} have not improved")
 
     games_without_champion = [row.game for row in status.games if row.champion is None]
     if games_without_champion:
@@ -139,7 +142,7 @@ def _improved_headline(status: NodeStatus, _problems: Sequence[AdviceEntry]) -> 
     game, newest = champions[0]
     if newest.vs_bundled is not None:
         parts.append(f"Latest champion: {game} {describe_strength(newest)}")
-    text = f"{join_names(improved_games)} improved in the last {format_duration(RECENT_S)}."
+    text = f"{join_names(improved_games)} got a new champion in the last {format_duration(RECENT_S)}."
     return Headline(id="stronger", level="news", text=text, second=" ".join(f"{part}." for part in parts))
 
 

@@ -171,6 +171,8 @@ def describe_closed_incidents(change: ChangeKind, conditions: Sequence[Condition
         return f"Resolved: {subject} no longer in the cluster."
     if conditions[0].type is ConditionType.NODE_DOWN:
         return f"Resolved: {subject} back after being down."
+    if conditions[0].type is ConditionType.GPU_TIME_WASTED:  # its last figure would read as the present one
+        return "Resolved: Paid GPU time was being wasted."
     return f"Resolved: {_summarize_conditions(conditions)}"
 
 

@@ -177,7 +177,7 @@ def rent_at_running_node(
     if body:
         costs = fetch_costs(target, "/admin/budget", "POST", body)
         effective_settings = replace(loaded, settings=loaded.settings.model_copy(update={"rental": preview.rental}))
-        warn_keep_awake(effective_settings, "the node was already running, so this command does not prevent sleep")
+        warn_keep_awake(effective_settings, "the running node prevents sleep only if `ringrift rent` started it")
         typer.echo("note: the node keeps renting after this command; `ringrift rent --end-all` stops it", err=True)
     print_costs(costs, as_json=as_json)
 

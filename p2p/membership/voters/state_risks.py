@@ -36,6 +36,8 @@ def _unreplicated_state_warning(state: ClusterState, node: str, peers: Sequence[
     remedy = "start a node on another machine, or update the other nodes, so that each keeps a copy of the state"
     if len(state.members) == 1:
         remedy = f"start the node at {peers[0]} too, and let it join"
+    elif all(member.is_guest for member in state.members.values() if member.node != node):
+        remedy = "rented and invited machines keep no copy, so save your results with `ringrift backup`"
     text = f"the cluster state is stored only on {node}"
     return Condition(type=ConditionType.STATE_NOT_REPLICATED, message=text, remedy=remedy)
 

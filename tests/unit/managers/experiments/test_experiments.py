@@ -21,6 +21,8 @@ from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.records.tasks import TrialOutcome
 from p2p.api.admin.experiments import _choose_variant_to_adopt
+from p2p.cli.experiment.node_connection import ExperimentCliSession
+from p2p.cli.target_node import NodeTarget
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.transport.server.error_responses import RequestError
@@ -372,3 +374,19 @@ def test_the_loss_curves_of_the_first_trials_outlive_their_files(tmp_path):
         assert (await client.get(f"/jobs/{first_trial.job}/curve?arm=2")).status == 400
 
     run_with_client(build_server_parts(FakeFacade(lab, folder=tmp_path)), use)
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_the_adopt_command_warns_if_the_base_has_changed(has_changed, capsys):
+    lab = Lab()
+    lab.start(share=1, seeds=3)
+    lab.finish()
+    if has_changed:
+        lab.configure({"training.weight_decay": 0.01})
+    session = ExperimentCliSession(NodeTarget(), as_json=True, is_temporary=False)
+    change = SimpleNamespace(model_dump_json=lambda: "{}")
+    session.client = SimpleNamespace(get=lab.report, adopt=lambda *_, **__: change)
+    session.adopt_variant(1, None, force=False)
+    output = capsys.readouterr()
+    assert output.out == "{}\n"
+    assert ("the cluster now has training.weight_decay=0.01" in output.err) is has_changed

@@ -6,6 +6,7 @@ from pydantic import ValidationError
 from managers.rental import plan_edits
 from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request
 from managers.rental.ledger import Ledger, RentalEndCause
+from managers.rental.plan_edits import describe_plan_values
 from ringrift_core.config.rental_section import RentalPlan
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 
@@ -86,3 +87,8 @@ def test_a_plan_file_resumes_an_ended_rental_only_after_an_edit_or_ctrl_c():
 def test_an_ambiguous_request_is_refused(change):
     with pytest.raises(ValidationError):
         BudgetChangeRequest(**{"allow_dollars": 5, "request_id": "x", **change})
+
+
+def test_dollars_are_described_to_the_cent():
+    plan = RentalPlan(budget_dollars=50.0142796504762)
+    assert describe_plan_values(plan, ["budget_dollars"]) == "rental.budget_dollars = 50.01"

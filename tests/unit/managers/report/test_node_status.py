@@ -38,7 +38,7 @@ from managers.state.records.members import LEADER
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
-from tests.support.builders.cluster_state import GAME, StateBuilder, digest, rollback, single_node
+from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest, rollback, single_node
 from tests.support.builders.statuses import PLAIN
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
@@ -280,7 +280,7 @@ def test_health_names_what_is_down():
     down = compute_health(
         [service("JOB_MANAGER", ServiceState.BACKOFF, critical=True, last_error="boom")], "", halted=True
     )
-    assert (down.status, down.reasons) == ("failing", ("JOB_MANAGER is backoff: boom",))
+    assert (down.status, down.reasons) == ("failing", ("JOB_MANAGER is waiting to restart: boom",))
     assert compute_health([service("J", critical=True, stalled=True)], "", halted=False).reasons == ("J is stalled",)
     assert compute_health(well, "disk full", halted=False).reasons == (
         "the cluster's state cannot be saved: disk full",
@@ -289,7 +289,7 @@ def test_health_names_what_is_down():
 
 def test_a_service_that_is_not_critical_degrades_and_no_more():
     found = compute_health([service("A", ServiceState.FAILED)], "", halted=False)
-    assert (found.status, found.degraded) == ("ok", ("A is failed",))
+    assert (found.status, found.degraded) == ("ok", ("A has failed",))
 
 
 def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all_the_same():
@@ -367,3 +367,10 @@ def test_games_of_a_withdrawn_guest_leave_the_totals():
     loop.do(ReportSelfplayCount(game=GAME, node=guest, count=SelfplayCount(games=7, rows=70)))
     (before,), (after,) = (build_node_status(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))
     assert (before.games, before.rows, after.games, after.rows) == (47, 470, 40, 400)
+
+
+def test_a_net_that_was_not_trained_here_is_not_called_a_candidate():
+    loop = single_node()
+    loop.do(add_net_command(digest(1)))
+    (text,) = (text for event, _, text in told(loop) if event == "candidate_added")
+    assert text.endswith("was added")

@@ -139,11 +139,11 @@ def test_a_silent_machine_does_not_show_since_when_the_others_work():
 def test_who_got_stronger_and_who_did_not():
     games = game_status(hours=1), game_status("square8_2p", 2), game_status("square19_2p", 9)
     assert words(status(*games)) == (
-        "hex8_2p and square8_2p improved in the last 6 hours. square19_2p has not for 9 hours."
+        "hex8_2p and square8_2p got a new champion in the last 6 hours. square19_2p has not improved for 9 hours."
     )
     assert headline(status(*games)).level == "news"
     more = status(*games, game_status("hex8_3p", 30), game_status("hex8_4p"))
-    assert headline(more).second == "square19_2p and hex8_3p have not. hex8_4p has no champion yet."
+    assert headline(more).second == "square19_2p and hex8_3p have not improved. hex8_4p has no champion yet."
 
 
 def test_one_board_is_told_with_its_champion():

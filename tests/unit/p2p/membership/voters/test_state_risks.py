@@ -71,3 +71,10 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     members, played = state_size_warnings(cluster.state)
     assert "the maximum is 10: remove nodes that no longer exist" in members.summary
     assert f"10 machines have played {GAME}" in played.message
+
+
+def test_an_owner_with_only_guests_is_told_to_make_a_backup():
+    cluster = cluster_of("a")
+    cluster.join("guest.00000001", origin="rented")
+    (risk,) = find_state_risks(cluster.state, "a", set(), ())
+    assert "ringrift backup" in risk.remedy
