@@ -37,7 +37,7 @@ class UnreliableMemberTracker:
     def quarantine_conditions(self) -> Iterator[Condition]:
         """The members whose results failed verification."""
         for node, entry in self.quarantine.active_entries(self._clock()).items():
-            removal_advice = f"remove it if you do not trust its owner (ringrift-p2p nodes remove {node})"
+            removal_advice = f"remove it if you do not trust its owner (ringrift nodes remove {node})"
             remedy = f"{entry.reason}. The node will not get training or gauntlet jobs for now; {removal_advice}"
             yield Condition(
                 type=ConditionType.RESULTS_REJECTED,

@@ -9,7 +9,7 @@ SELFPLAY = DutySpec(
     "selfplay",
     ConditionType.SELFPLAY_STALLED,
     "Selfplay of {game}",
-    "Run `ringrift-p2p jobs` to see what its jobs are waiting for, and `ringrift-p2p nodes` to check the machines.",
+    "Run `ringrift jobs` to see what its jobs are waiting for, and `ringrift nodes` to check the machines.",
     Severity.CRITICAL,
     failures_max=1,  # one failure is enough, because a job counts as failed only after all its attempts
     is_cluster_wide=True,

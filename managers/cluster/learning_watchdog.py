@@ -86,7 +86,7 @@ class _MonitoredGameDuty:
 
     def report_last_failure(self) -> None:
         if (job := self.failed_job) is not None:
-            remedy = f"It is retried automatically. Run `ringrift-p2p jobs {job.id}` for details."
+            remedy = f"It is retried automatically. Run `ringrift jobs {job.id}` for details."
             if job.cause is JobEndCause.OUT_OF_MEMORY:
                 remedy = f"{MEMORY_REMEDY} {remedy}"
             self.duty.record_failure(describe_job_end_reason(job), remedy)

@@ -14,7 +14,7 @@ URGENT_H = 3.0
 GB = 1e9
 # Refusals of signed calls that a retry cannot fix, with what to do (docs/design/security.md)
 CALLS = {
-    "unknown_sender": "it does not recognize them: check whether its state is up to date (ringrift-p2p voters)",
+    "unknown_sender": "it does not recognize them: check whether its state is up to date (ringrift voters)",
     "other_cluster": "they belong to another cluster: correct their node.peers",
     "clock_off": "their clocks differ from its own: synchronize them (timedatectl set-ntp true)",
 }

@@ -16,7 +16,7 @@ from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 from ringrift_core.errors import PreconditionError
 
 DAY_H = 24
-TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; run `ringrift-p2p rent --end-all` first"
+TRIAL_WHILE_RENTING = "a trial cannot begin while machines are rented; run `ringrift rent --end-all` first"
 
 
 class MachineCosts(StateRecord):

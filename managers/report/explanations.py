@@ -16,7 +16,7 @@ from ringrift_core.config.schema import Settings
 BOTTLENECKS = {  # what the time was lost to, and the remedy
     WasteCause.STARTING: (
         "machines that were still starting",
-        "Check that rented machines can reach this cluster (`ringrift-p2p doctor`), or rent hosts with faster links.",
+        "Check that rented machines can reach this cluster (`ringrift doctor`), or rent hosts with faster links.",
     ),
     WasteCause.SILENT: (
         "machines that were not responding",
@@ -24,28 +24,28 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
     ),
     WasteCause.DRAINING: (
         "machines that were being drained",
-        "Run `ringrift-p2p nodes` to see which machines are still handing over their files.",
+        "Run `ringrift nodes` to see which machines are still handing over their files.",
     ),
     WasteCause.IDLE: (
         "machines without jobs",
-        "Run `ringrift-p2p nodes` to see why they get no jobs, or rent fewer machines.",
+        "Run `ringrift nodes` to see why they get no jobs, or rent fewer machines.",
     ),
     WasteCause.DOWNLOADING: (
         "jobs that were waiting for downloads",
-        "Rent hosts with faster links, and check that the machines can reach each other (`ringrift-p2p nodes`).",
+        "Rent hosts with faster links, and check that the machines can reach each other (`ringrift nodes`).",
     ),
     WasteCause.GPU_UNUSED: (
         "jobs that hardly used their GPUs",
-        "Run `ringrift-p2p nodes` to check for GPU faults. Otherwise rent more cores per GPU, or use a larger net.",
+        "Run `ringrift nodes` to check for GPU faults. Otherwise rent more cores per GPU, or use a larger net.",
     ),
     WasteCause.UNCOUNTED: (
         "games that were played but not counted",
-        "Run `ringrift-p2p nodes` to check for full disks and outdated nodes. If jobs.trained_by excludes rented "
+        "Run `ringrift nodes` to check for full disks and outdated nodes. If jobs.trained_by excludes rented "
         "machines, your own must verify every game: change it, or rent fewer.",
     ),
     WasteCause.RETRACTED: (
         "machines whose games were retracted",
-        "Remove the machines that failed verification (`ringrift-p2p nodes remove`), and rent from other hosts.",
+        "Remove the machines that failed verification (`ringrift nodes remove`), and rent from other hosts.",
     ),
     WasteCause.TRAINING_BEHIND: (
         "games that training could not keep up with",
@@ -53,7 +53,7 @@ BOTTLENECKS = {  # what the time was lost to, and the remedy
     ),
     WasteCause.TRAINING_STALLED: (
         "games that no training run used in time",
-        "Run `ringrift-p2p jobs` to see why training is waiting or failing.",
+        "Run `ringrift jobs` to see why training is waiting or failing.",
     ),
 }
 

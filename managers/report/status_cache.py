@@ -314,7 +314,7 @@ class StatusCache:
 
 def describe_unhealthy_nodes(silent: Mapping[str, str], unfit: Mapping[str, str]) -> tuple[str, ...]:
     """Describe the nodes that are silent or get no jobs, each with the reason and what to do."""
-    remedy = "restart it, or remove it from the cluster (ringrift-p2p nodes remove)"
+    remedy = "restart it, or remove it from the cluster (ringrift nodes remove)"
     reasons = {**{node: f"{silence}: {remedy}" for node, silence in silent.items()}, **unfit}
     return tuple(f"{node}: {reason}" for node, reason in sorted(reasons.items())[:UNHEALTHY_NODES_MAX])
 

@@ -71,7 +71,7 @@ class LiveSettings:
         node = self.local.node.node_id
         key, reason = min(unusable.items())
         text = f"{node} is ignoring cluster settings that its release cannot use: {', '.join(unusable)}"
-        remedy = f"upgrade {node}, or run `ringrift-p2p config unset {key}`. Defaults apply until then ({reason})"
+        remedy = f"upgrade {node}, or run `ringrift config unset {key}`. Defaults apply until then ({reason})"
         return (Condition(type=ConditionType.SETTINGS_UNUSABLE, message=text, remedy=remedy, node=node),)
 
     def derive_cached(self, factory: Callable[[Settings], T]) -> T:

@@ -87,8 +87,8 @@ def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
                 severity=Severity.INFO if is_minor else Severity.WARNING,
                 message=f"the {kind} {name} expires on {format_utc_time(expires_at)}{others_text}",
                 remedy=(
-                    f"if it is still needed, replace it (ringrift-p2p tokens create{option}); then run: "
-                    f"ringrift-p2p tokens revoke {name}"
+                    f"if it is still needed, replace it (ringrift tokens create{option}); then run: "
+                    f"ringrift tokens revoke {name}"
                 ),
                 subject=kind,
             )

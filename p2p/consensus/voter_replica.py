@@ -154,7 +154,7 @@ class RaftConsensus(ConsensusBase[S, R], Consensus[S, R]):
             return f"no majority of the {len(status.voters)} voters is connected; missing: {names} (restart them)"
         if status.leader is None and now - reports.leaderless_s > LEADERLESS_S:
             leaderless_s = now - reports.leaderless_s
-            return f"the voters have had no leader for {leaderless_s:.0f} s; run `ringrift-p2p voters` for details"
+            return f"the voters have had no leader for {leaderless_s:.0f} s; run `ringrift voters` for details"
         return ""
 
     def add_status_listener(self, listener: StatusListener) -> None:

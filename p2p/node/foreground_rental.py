@@ -1,4 +1,4 @@
-"""Runs beside the node that `ringrift-p2p rent` has started: begins the rental, reports on it, and ends it.
+"""Runs beside the node that `ringrift rent` has started: begins the rental, reports on it, and ends it.
 
     Ctrl-C, or the terminal closes    the machines hand over their games and are destroyed, then the node stops
     a further signal                  the machines are destroyed at once, without waiting for the providers' lists
@@ -45,7 +45,7 @@ async def accompany_rental(node: Node, stop: ShutdownState, display: NodeDisplay
     if not stop.is_from_terminal:
         return
     if (renting_node := renting.other_renting_node) is not None:
-        display.show_message(f"{renting_node} keeps renting; to stop that, run `ringrift-p2p rent --end-all` there")
+        display.show_message(f"{renting_node} keeps renting; to stop that, run `ringrift rent --end-all` there")
     elif renting.ledger.rentals or renting.renter is not None:
         await _end_rental(renting, node.local.settings.rental, stop, display)
 

@@ -36,7 +36,7 @@ REQUEST_S = 3.0
 REQUESTS_MAX = 8  # a poll makes at most this many requests
 RESPONSE_BYTES_MAX = 1 << 20
 CONDITIONS_MAX = 3  # more would crowd out other advice
-IGNORED_ADVICE = "the cluster's values apply; remove the local ones, or adopt them with `ringrift-p2p config set`"
+IGNORED_ADVICE = "the cluster's values apply; remove the local ones, or adopt them with `ringrift config set`"
 ELECTION_ADVICE = (
     f"an election can change what the cluster does; start all nodes with the same settings, or run `{FINALIZE_COMMAND}`"
     " to keep the leader's"

@@ -111,7 +111,7 @@ class SettingsSync:
         in_force = effective_values((self._local.state.settings or ClusterSettings()).values)
         for key, value in (self.ignored or {}).items():
             difference = describe_differences({key: value}, in_force, "cluster")
-            yield f"not applied: {difference}; change the cluster's value with `ringrift-p2p config set`"
+            yield f"not applied: {difference}; change the cluster's value with `ringrift config set`"
 
     def _omitted_setting_conditions(self) -> Iterator[Condition]:
         settings = self._local.state.settings or ClusterSettings()
@@ -126,7 +126,7 @@ class SettingsSync:
                 reason="Omitted",
                 severity=Severity.INFO,
                 message=f"settings of an earlier start still apply: {', '.join(kept_settings)}",
-                remedy="to return one to its default, use `ringrift-p2p config unset KEY`",
+                remedy="to return one to its default, use `ringrift config unset KEY`",
                 node=self._local.name,
                 subject="omitted settings",
             )
@@ -139,7 +139,7 @@ class SettingsSync:
             remedy = "check this node's disk and its connection to the leader; it keeps retrying"
         elif self._rejection and find_overridden_values(self.explicit, effective_values(settings.values)):
             reason = "Rejected"
-            remedy = "apply them with `ringrift-p2p config set`, or restart without them"
+            remedy = "apply them with `ringrift config set`, or restart without them"
         else:
             return
         yield Condition(
@@ -192,7 +192,7 @@ class SettingsSync:
             stored = await asyncio.to_thread(load_last_start_settings, path)
             previous_values = self._previous_values(stored)
         except StorageError as error:
-            logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
+            logger.warning("%s; changed flags are not applied at this start: use `ringrift config set`", error)
             self._rejection = str(error)
             stored = None
             previous_values = self.explicit

@@ -316,7 +316,7 @@ class RentalService:
                 reason="RentalPlan",
                 message="the rental plan in this node's settings differs from the cluster's",
                 detail=f"the cluster keeps {describe_plan_values(self.ledger.plan, self._plan_conflicts)}",
-                remedy="correct the settings, or apply them with `ringrift-p2p rent FILE`",
+                remedy="correct the settings, or apply them with `ringrift rent FILE`",
                 node=self._node.name,
                 subject="rental plan",
             )

@@ -13,7 +13,7 @@ from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
 
 RESIZED = "it was sized for a GPU, but none is usable; learning continues with shorter runs on CPUs"
-ADVICE = "run `ringrift-p2p doctor --gpu` on the machines that have one"
+ADVICE = "run `ringrift doctor --gpu` on the machines that have one"
 
 
 def has_usable_gpu(

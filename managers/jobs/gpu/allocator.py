@@ -101,7 +101,7 @@ class GpuAllocator:
             return "no GPU is available: other jobs are using them, or have recently failed on them"
         now = self._monotonic()
         reasons = (f"GPU {ledger.gpu.index} {ledger.cannot_train_reason(now)}" for ledger in self._refresh_ledgers())
-        return next(reasons, "the driver lists no GPU: run `ringrift-p2p doctor`")
+        return next(reasons, "the driver lists no GPU: run `ringrift doctor`")
 
     @property
     def should_spill_to_cpu(self) -> bool:

@@ -114,7 +114,7 @@ class GpuLedger:
         if not self.has_cuda:
             return "cannot be used by PyTorch: install a CUDA build that supports this machine's driver"
         if now < self.training_cooldown_until:
-            return "failed in a recent training run: see the node's log, and run `ringrift-p2p doctor --gpu`"
+            return "failed in a recent training run: see the node's log, and run `ringrift doctor --gpu`"
         if (self.gpu.memory_bytes or inf) < TRAINING_BYTES_MIN:
             return f"has less than the {TRAINING_BYTES_MIN // GIB} GiB of memory that training needs"
         if self.free_bytes() < TRAINING_BYTES_MIN and (self.is_low_on_memory or not self.is_recently_used(now)):

@@ -11,13 +11,13 @@ from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
 LINGER_S = 600.0
 REMEDIES: Mapping[str, str] = {
     ComputeFallback.COMPILE: (
-        "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`"
+        "install Triton, a C compiler and Python's headers, then check with `ringrift doctor --gpu`"
     ),
     ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
     ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
     ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
     ComputeFallback.ONE_GPU: (
-        "read the whole error in the node's log, and run `ringrift-p2p doctor --gpu`; a container needs --shm-size=1g"
+        "read the whole error in the node's log, and run `ringrift doctor --gpu`; a container needs --shm-size=1g"
     ),
 }
 

@@ -48,7 +48,7 @@ def find_gpu_conditions(
 
 
 def _degraded_condition(node: str, subject: str, message: str) -> Condition:
-    remedy = "run `ringrift-p2p doctor --gpu` on the machine for details"
+    remedy = "run `ringrift doctor --gpu` on the machine for details"
     return Condition(type=ConditionType.GPU_DEGRADED, message=message, remedy=remedy, node=node, subject=subject)
 
 
@@ -96,5 +96,5 @@ def _describe_idle_gpus(node: str, idle: list[GpuReport], cpu_job: Job | None, q
             "for the failure"
         )
     else:
-        reason = f"`ringrift-p2p jobs {job.id}` shows what it is waiting for"
+        reason = f"`ringrift jobs {job.id}` shows what it is waiting for"
     return f"GPU {gpu_indices} of {node} is idle while {job.id} {activity}; {reason}"

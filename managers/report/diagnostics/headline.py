@@ -66,7 +66,7 @@ def _all_games_paused_headline(status: NodeStatus, _problems: Sequence[AdviceEnt
     if unpaused_games(status):
         return None
     text = f"Training is paused for {join_names([game.game for game in status.games])}."
-    second = "Resume in the dashboard's settings, or run `ringrift-p2p config resume-game GAME`."
+    second = "Resume in the dashboard's settings, or run `ringrift config resume-game GAME`."
     return Headline(id="paused", level="quiet", text=text, second=second)
 
 

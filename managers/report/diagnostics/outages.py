@@ -128,7 +128,7 @@ def _escalate_mass_failure(state: ClusterState, absent: dict[str, AbsenceReason]
 def _node_down_condition(node: str, absence: AbsenceReason) -> Condition:
     remedy = {
         AbsenceReason.UNREACHABLE: "Check the machine and its network and restart the node, or remove the node with "
-        "`ringrift-p2p nodes remove`.",
+        "`ringrift nodes remove`.",
         AbsenceReason.RESTARTING: "It was stopped or has not started yet. Start it, unless it is already restarting.",
         AbsenceReason.PLANNED: "It was taken out of service, so no action is needed.",
         AbsenceReason.PREEMPTED: "It is a spot or guest machine, and its jobs move to other machines.",
@@ -219,7 +219,7 @@ def _detect_no_workers(view: MemberReachability, down: Mapping[str, AbsenceReaso
     elif workers:
         reason = "Drained"
         severity = Severity.INFO
-        remedy = "All workers are drained or paused. Run `ringrift-p2p nodes resume NODE`, or add a machine."
+        remedy = "All workers are drained or paused. Run `ringrift nodes resume NODE`, or add a machine."
     elif state.invitations or NodeTrustOrigin.RENTED in state.former_members.values():
         reason = "NoGuests"
         severity = Severity.INFO

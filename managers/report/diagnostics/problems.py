@@ -23,8 +23,8 @@ LEARNING = frozenset({"selfplay", "training", "gauntlet", "promotion"})  # witho
 FAILING_GRACE_S = 30.0
 STARTUP_GRACE_S = 90.0  # the other voters get this long to start
 REASONS_MAX = 3  # a line about several similar problems gives at most this many reasons
-SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift-p2p nodes`)."
-SEE_JOBS = "See `ringrift-p2p jobs` for details."
+SEE_MACHINES = "Fix the cause on the machine, or remove it (`ringrift nodes`)."
+SEE_JOBS = "See `ringrift jobs` for details."
 PLATEAU_REMEDY = "More machines rarely help. The summary says whether to continue."
 # With these reasons, NoCompute is a normal stage of a rental instead of an outage.
 RENTAL_STARTING = "RentalStarting"
@@ -163,7 +163,7 @@ def _check_node_failing(status: NodeStatus) -> Iterator[Condition]:
             severity=Severity.INFO,  # see `escalate_severity`
             message=f"{status.node_id} is failing.",
             detail=as_sentence("; ".join(status.health.reasons)),
-            remedy="Run `ringrift-p2p doctor` on that machine.",
+            remedy="Run `ringrift doctor` on that machine.",
             node=status.node_id,
         )
 

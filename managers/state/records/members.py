@@ -97,7 +97,7 @@ def describe_implausible_member(member: Member) -> str:
 
 def member_removal_advice(node: str) -> str:
     """What a person should do about a member that writes values that are out of bounds."""
-    return f"remove it (ringrift-p2p nodes remove {node})"
+    return f"remove it (ringrift nodes remove {node})"
 
 
 def join(members: dict[str, Member], member: Member) -> dict[str, Member]:

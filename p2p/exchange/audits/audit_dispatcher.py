@@ -55,7 +55,7 @@ class AuditDispatcher:
         if overdue:
             guest = min(overdue)
             others = f" and {len(overdue) - 1} more" if len(overdue) > 1 else ""
-            remedy = f"{overdue[guest]}. To stop using them: ringrift-p2p nodes remove {guest} --with-results"
+            remedy = f"{overdue[guest]}. To stop using them: ringrift nodes remove {guest} --with-results"
             text = f"the games of {guest}{others} are used without being verified"
             yield Condition(type=ConditionType.GAMES_UNVERIFIED, message=text, remedy=remedy, node=guest)
 

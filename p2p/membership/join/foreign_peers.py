@@ -21,7 +21,7 @@ POLL_S = 20.0
 SETTLED_POLLS = 15  # a peer that is in this cluster is queried only once in this many checks
 POLL_TIMEOUT_S = 60.0
 CONCURRENCY_MAX = 16  # peers that are queried at once
-REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p doctor)"
+REMEDY = "remove that node from the peers, or correct its settings (ringrift doctor)"
 
 logger = logging.getLogger(__name__)
 

@@ -120,7 +120,7 @@ def describe_demotion(responses: Mapping[str, VoterReport | CallError], proofs: 
     if foreign_nodes := find_other_cluster_nodes(responses):
         return (
             f"found another cluster at {', '.join(foreign_nodes[:NAMED_MAX])}: if it was recovered from this one, "
-            "stop this node and make it leave (ringrift-p2p voters leave)"
+            "stop this node and make it leave (ringrift voters leave)"
         )
     return ""
 

@@ -70,7 +70,7 @@ def state_size_warnings(state: ClusterState) -> Iterator[Condition]:
     count = state.member_and_token_count
     if count > WARNING_SHARE * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
-        remedy = "remove nodes that no longer exist (ringrift-p2p nodes remove)"
+        remedy = "remove nodes that no longer exist (ringrift nodes remove)"
         yield Condition(type=ConditionType.MEMBER_LIMIT_NEAR, message=text, remedy=remedy)
 
     for game, learner in state.learners.items():

@@ -84,4 +84,4 @@ def test_a_node_works_with_a_log_that_holds_what_no_machine_has(tmp_path: Path):
     done = subprocess.run(doctor, capture_output=True, text=True, check=False)
     (line,) = (it for it in json.loads(done.stdout)["findings"] if it["check"] == "log")
     assert (line["level"], line["text"]) == ("warn", "w has reported implausible data, cores is beyond 4,096")
-    assert "ringrift-p2p nodes remove w" in line["advice"]
+    assert "ringrift nodes remove w" in line["advice"]

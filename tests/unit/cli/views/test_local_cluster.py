@@ -172,7 +172,7 @@ def test_advice_has_the_path_of_a_program_that_the_shell_would_not_find(monkeypa
     monkeypatch.setenv("PATH", "")
     health = said("node-1").health.model_copy(update={"status": "failing", "reasons": ("no majority",)})
     text = " ".join(shown(sight(said("node-1", health=health), None, None)))
-    assert f"{sysconfig.get_path('scripts')}/ringrift-p2p" in text
+    assert f"{sysconfig.get_path('scripts')}/ringrift " in text
     assert "`ringrift" not in text
 
 

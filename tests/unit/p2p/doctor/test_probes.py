@@ -195,7 +195,7 @@ def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kin
     found = probe_data_folder(tmp_path, held=False)
     assert found.untrue == {"w": "cores is beyond 4,096"}
     result = check_state_log(found)
-    assert (result.severity, "ringrift-p2p nodes remove w" in result.remedy) == (Severity.WARNING, True)
+    assert (result.severity, "ringrift nodes remove w" in result.remedy) == (Severity.WARNING, True)
 
 
 def test_a_damaged_log_and_a_damaged_net_are_found(tmp_path: Path):

@@ -58,9 +58,7 @@ def test_a_machine_that_cannot_be_gets_no_jobs(cluster: StateBuilder):
     """An older voter may have let its record into the log."""
     cluster.join("b", COUNT_MAX)
     assert len(queues(cluster, populator())) == 4
-    assert "remove it (ringrift-p2p nodes remove b)" in NodeSelector(cluster.state).why_unfit(
-        cluster.state.members["b"]
-    )
+    assert "remove it (ringrift nodes remove b)" in NodeSelector(cluster.state).why_unfit(cluster.state.members["b"])
 
 
 def test_jobs_for_cores_that_are_gone_end_and_leave_room_for_others(cluster: StateBuilder):

@@ -38,7 +38,7 @@ def test_a_gpu_that_idles_is_no_finding_until_work_has_waited_for_it(cluster: St
     assert found(cluster, gpu()) == []
     cluster.advance(IDLE_S)
     assert found(cluster, gpu(), gpu(1)) == [
-        f"GPU 0, 1 of a is idle while {name} is waiting; `ringrift-p2p jobs {name}` shows what it is waiting for"
+        f"GPU 0, 1 of a is idle while {name} is waiting; `ringrift jobs {name}` shows what it is waiting for"
     ]
 
 

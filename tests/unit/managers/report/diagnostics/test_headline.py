@@ -59,7 +59,7 @@ def test_a_node_that_fails_says_why():
     found = status(game_status(hours=1), health=FAILING)
     assert (
         words(found) == "gpu-1 is failing. The cluster's state cannot be saved: disk full. "
-        "Run `ringrift-p2p doctor` on that machine."
+        "Run `ringrift doctor` on that machine."
     )
 
 
