@@ -1,9 +1,10 @@
-"""Measures the CPU time of the summary with 5,000 and with 50,000 nets in twelve games.
+"""Measures the CPU time of the summary after 5,000 and after 50,000 nets in twelve games.
 
     python -m tests.soak.measurements.summary_cost
 
-Each game has 50 champions, and the last tenth of its nets have failed. Exits with 1 if ten times the nets make a
-summary more than twice as expensive, with at most one new net since the previous summary.
+Each game has 50 champions, followed by a plateau. As in a real cluster, the state keeps NETS_MAX nets per game. Exits
+with 1 if ten times the nets make a summary more than twice as expensive, with at most one new net since the previous
+summary. The first summary after a start is measured too, but has no limit.
 """
 
 import sys
@@ -13,19 +14,21 @@ from time import process_time
 
 from managers.report.summary.builder import build_summary
 from managers.report.summary.inputs import SummaryInputs
-from managers.state.records.learners import NetStatus
+from managers.state.records.learners import NetStatus, with_net
 from tests.support.builders.nights import GAMES, Night
 
 NET_COUNTS = (5_000, 50_000)
+PLATEAU_SHARES = (0.0, 0.1, 0.8)  # the share of the nets that came after the last champion
 CHAMPIONS = 50
-REPEATS = 15
+REPEATS = 9
 RATIO_MAX = 2.0
 
 
-def build_inputs(net_count: int) -> SummaryInputs:
+def build_inputs(net_count: int, plateau_share: float) -> SummaryInputs:
     night = Night()
     nets_per_game = net_count // len(GAMES)
-    wins_by_number = {int(0.9 * nets_per_game * rank / CHAMPIONS): 90 + 2 * rank for rank in range(1, CHAMPIONS + 1)}
+    gaining_nets = (1 - plateau_share) * nets_per_game
+    wins_by_number = {int(gaining_nets * rank / CHAMPIONS): 90 + 2 * rank for rank in range(1, CHAMPIONS + 1)}
     for game in GAMES:
         night.adopt(game, hour=0.0)
         for number in range(1, nets_per_game + 1):
@@ -34,6 +37,9 @@ def build_inputs(net_count: int) -> SummaryInputs:
                 night.promote(game, hour, wins_by_number[number])
             else:
                 night.add_net(game, hour, NetStatus.NOT_PASSED)
+        # Storing a net in the regular way makes the state forget the oldest ones.
+        learner = night.learners[game]
+        night.learners[game] = with_net(learner, learner.nets[learner.current])
     night.spend(30.0, machines=2)
     return night.inputs()
 
@@ -51,13 +57,18 @@ def measure_ms(inputs: SummaryInputs, changed_games: int) -> float:
 
 
 def main() -> int:
-    clusters = [build_inputs(net_count) for net_count in NET_COUNTS]
-    ratios = {}
-    for changed_games in (0, 1, len(GAMES)):
-        small_ms, large_ms = (median(measure_ms(inputs, changed_games) for _ in range(REPEATS)) for inputs in clusters)
-        ratios[changed_games] = large_ms / small_ms
-        print(f"changed games: {changed_games}; {small_ms:.0f} and {large_ms:.0f} ms, ratio {large_ms / small_ms:.2f}")
-    return int(max(ratios[0], ratios[1]) > RATIO_MAX)
+    is_too_slow = False
+    for plateau_share in PLATEAU_SHARES:
+        clusters = [build_inputs(net_count, plateau_share) for net_count in NET_COUNTS]
+        for changed_games in (0, 1, len(GAMES)):
+            small_ms, large_ms = (
+                median(measure_ms(inputs, changed_games) for _ in range(REPEATS)) for inputs in clusters
+            )
+            ratio = large_ms / small_ms
+            case = f"plateau: {plateau_share:.0%} of the nets, changed games: {changed_games}"
+            print(f"{case}; {small_ms:.0f} and {large_ms:.0f} ms, ratio {ratio:.2f}")
+            is_too_slow |= changed_games <= 1 and ratio > RATIO_MAX
+    return int(is_too_slow)
 
 
 if __name__ == "__main__":
