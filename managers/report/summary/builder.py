@@ -100,7 +100,7 @@ def _summarize_strength(inputs: SummaryInputs, games: list[GameSummary]) -> Summ
 
 def _explain_how_spending_ends(inputs: SummaryInputs, cost: CostSummary) -> CostSummary:
     if inputs.ledger is not None and inputs.ledger.gains is not None:
-        outlook = "If nothing gains, renting ends by itself."
+        outlook = "Without gains, renting ends by itself."
     else:
         outlook = "Renting may continue until the budget is used up."
     return suggest_ending_rental(inputs, cost.model_copy(update={"detail": f"{cost.detail} {outlook}"}))

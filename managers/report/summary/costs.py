@@ -144,7 +144,7 @@ def _describe_rental(ledger: Ledger, stage: RentalStage, now: float) -> str:
         sentences.insert(1, "The rest was a reserve for shutting down.")
     elif rate and not stage.is_over:
         duration = format_duration(HOUR_S * ledger.unspent_dollars / rate)
-        sentences.append(f"{format_dollars(ledger.unspent_dollars)} is left, about {duration} at this rate.")
+        sentences.append(f"{format_dollars(ledger.unspent_dollars)} is left, enough for {duration} at this rate.")
     else:
         sentences.append(f"{format_dollars(ledger.unspent_dollars)} of the budget is left.")
     return " ".join(sentences)

@@ -189,11 +189,11 @@ def _describe_levelled_off(inputs: SummaryInputs, games: Sequence[str], stage: R
     """Name the games that have levelled off, and say whether they still cost money."""
     names = join_names(games)
     if stage.is_over:
-        return f"Levelled off, but tried again with a new budget: {names}."
+        return f"A new budget also retries what has levelled off: {names}."
     if stage is not RentalStage.RUNNING:
         return f"Levelled off: {names}."
     if set(games) <= set(inputs.state.rental_paused_games):
-        return f"Levelled off, so rented machines skip the selfplay of {names}."
+        return f"Rented machines no longer play what has levelled off: {names}."
     return f"Levelled off, but still paid for: {names}."
 
 

@@ -154,7 +154,7 @@ def test_a_blocked_rental_says_how_spending_ends(follows_gains, outlook):
     if not follows_gains:
         inputs = replace(inputs, ledger=inputs.ledger.model_copy(update={"gains": None}))
     cost = build_summary(inputs).cost
-    assert "$43.90 is left, about 2 days at this rate." in cost.detail
+    assert "$43.90 is left, enough for 2 days at this rate." in cost.detail
     assert outlook in cost.detail
     assert cost.command.endswith("--end-all")
 
@@ -170,7 +170,7 @@ def test_equal_gains_keep_their_size():
 
 def test_levelled_off_games_are_called_free_only_if_the_renter_has_paused_them():
     inputs = nights.good_night().inputs()
-    assert "so rented machines skip" in build_summary(inputs).recommendation.detail
+    assert "no longer play" in build_summary(inputs).recommendation.detail
     unpaused = replace(inputs, state=inputs.state.model_copy(update={"rental_paused_games": ()}))
     assert "but still paid for" in build_summary(unpaused).recommendation.detail
 
