@@ -119,7 +119,7 @@ def check_served_moves(arguments):
     command, *options = arguments
     assert command == "serve"
     with ServeProcess(*options, "--workers", "1") as server:
-        code, response = server.ask("/ai/move", WebGame(Game.start("hex8_2p")).build_request(10))
+        code, response = server.ask("/ai/move", WebGame(Game.start("hex8_2p")).build_request(9))
     assert code == 200
     assert response["move"]
     assert response["nn_model_id"].startswith("champion-")

@@ -61,9 +61,9 @@ def main() -> int:
     for plateau_share in PLATEAU_SHARES:
         clusters = [build_inputs(net_count, plateau_share) for net_count in NET_COUNTS]
         for changed_games in (0, 1, len(GAMES)):
-            small_ms, large_ms = (
-                median(measure_ms(inputs, changed_games) for _ in range(REPEATS)) for inputs in clusters
-            )
+            # The sizes take turns, so that a change of the machine's load affects both.
+            pairs = [[measure_ms(inputs, changed_games) for inputs in clusters] for _ in range(REPEATS)]
+            small_ms, large_ms = map(median, zip(*pairs, strict=True))
             ratio = large_ms / small_ms
             case = f"plateau: {plateau_share:.0%} of the nets, changed games: {changed_games}"
             print(f"{case}; {small_ms:.0f} and {large_ms:.0f} ms, ratio {ratio:.2f}")
