@@ -16,6 +16,7 @@ from ringrift_core.config.settings_catalog import format_yaml_value
 FULL_FLEET_H = 5.0
 ALLOWANCE_DOLLARS_MAX = 1_000_000
 CHOSEN_GPUS = ("RTX 3090", "RTX 4090", "RTX 5090")  # small nets cannot use what data center GPUs charge more for
+CHOSEN_DISK_GB = 50  # holds the installation and the default quotas for shards and nets; twelve games fill 20 GB
 MACHINE_DOLLARS_PER_HOUR_MAX = 1.0
 CHEAP_MACHINE_DOLLARS_PER_HOUR = 0.2  # the limit on machines lets a fleet at this price reach the hourly limit
 FIRST_MACHINES = 2  # the limits always allow this many machines at the highest price
@@ -28,7 +29,7 @@ def plan_for_budget(dollars: float, providers: Iterable[str], spent_dollars: flo
     hourly_limit = min(hourly_limit, CHOSEN_MACHINES_MAX * MACHINE_DOLLARS_PER_HOUR_MAX)
     requirements = {"max_dollars_per_hour": MACHINE_DOLLARS_PER_HOUR_MAX, "min_cores_per_gpu": CORES_PER_GPU}
     machines = [
-        MachineRequest.model_validate({"provider": provider, "gpu": gpu, **requirements})
+        MachineRequest.model_validate({"provider": provider, "gpu": gpu, "disk_gb": CHOSEN_DISK_GB, **requirements})
         for provider in providers
         for gpu in CHOSEN_GPUS
     ]

@@ -8,6 +8,7 @@ from managers.rental.cost_report import BudgetChangeRequest, apply_budget_reques
 from managers.rental.ledger import Ledger, RentalEndCause
 from managers.rental.plan_edits import describe_plan_values
 from ringrift_core.config.rental_section import RentalPlan
+from ringrift_core.config.schema import Settings
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 
 EMPTY = Ledger(cluster="0123abcd", node="a")
@@ -92,3 +93,10 @@ def test_an_ambiguous_request_is_refused(change):
 def test_dollars_are_described_to_the_cent():
     plan = RentalPlan(budget_dollars=50.0142796504762)
     assert describe_plan_values(plan, ["budget_dollars"]) == "rental.budget_dollars = 50.01"
+
+
+def test_the_chosen_disks_hold_the_installation_and_the_default_quotas():
+    settings = Settings()
+    installation_gb = 8
+    needed_gb = installation_gb + settings.exchange.shards_gb + settings.exchange.nets_gb + settings.node.disk_floor_gb
+    assert min(request.disk_gb for request in plan_edits.plan_for_budget(50, ["vast"]).machines) >= needed_gb
