@@ -5,6 +5,7 @@ out, the fleet shrinks to two machines, and failed tests then end the rental (do
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from managers.rental.cluster_view import ClusterView, GameProgress
 from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause, RentalPhase
@@ -16,6 +17,7 @@ MACHINES_PER_GAME = 16  # about as many as one training GPU can use at 64 simula
 STAKE_DOLLARS = 8.0
 STAKE_BUDGET_SHARE = 0.04
 STAKE_SPENT_SHARE = 0.25
+CHANCE_GAIN_SHARE = 0.1  # twice the share of ratings that show a gain where there is none
 GAINING_TESTS = 2  # a game that has gained counts as gaining until it fails this many tests
 GAINING_STAKES = 2  # the fleet may use this many stakes while most games are gaining
 # A start costs an installation and idle minutes, so the fleet grows only if there is money for this much time.
@@ -41,12 +43,13 @@ def follow_gains(ledger: Ledger, cluster: ClusterView, now: float) -> Ledger:
             return ledger
         tracking = _start_tracking(ledger, cluster, now)
 
-    paused_games = tuple(game for game, progress in cluster.progress.items() if _is_paused(progress, tracking))
+    games = _drop_chance_gains(cluster.progress)
+    paused_games = tuple(game for game, progress in games.items() if _is_paused(progress, tracking))
     tracking = tracking.model_copy(update={"paused_games": paused_games})
-    tracking = _renew_stake(tracking, ledger, cluster.progress, now)
-    tracking = _grow_fleet(tracking, ledger, cluster.progress)
-    tracking = _shrink_fleet(tracking, ledger, cluster.progress)
-    return _end_if_futile(ledger.model_copy(update={"gains": tracking}), tracking, cluster.progress, now)
+    tracking = _renew_stake(tracking, ledger, games, now)
+    tracking = _grow_fleet(tracking, ledger, games)
+    tracking = _shrink_fleet(tracking, ledger, games)
+    return _end_if_futile(ledger.model_copy(update={"gains": tracking}), tracking, games, now)
 
 
 def count_earned_machines(ledger: Ledger, cluster: ClusterView) -> int | None:
@@ -66,6 +69,18 @@ def _start_tracking(ledger: Ledger, cluster: ClusterView, now: float) -> GainTra
         renewed_dollars=ledger.spent_dollars,
         machines=max(PROBES, _count_working(ledger)),
     )
+
+
+def _drop_chance_gains(games: Mapping[str, GameProgress]) -> Mapping[str, GameProgress]:
+    """Ignore a game's only gain while gains are so rare among all champions that noisy ratings explain them."""
+    gain_count = sum(len(progress.gain_times) for progress in games.values())
+    rated_count = sum(progress.rated_champions for progress in games.values())
+    if gain_count >= CHANCE_GAIN_SHARE * rated_count:
+        return games
+    return {
+        game: replace(progress, gain_times=()) if len(progress.gain_times) == 1 else progress
+        for game, progress in games.items()
+    }
 
 
 def _is_paused(progress: GameProgress, tracking: GainTracking) -> bool:

@@ -98,7 +98,12 @@ def measure_progress(state: ClusterState, settings: Settings, game: str) -> Game
     gain_times = tuple(gain.at for gain in find_confirmed_gains(learner) if learner.nets[gain.sha256].job is not None)
     stalled_since = find_stall_time(learner, can_grow=next_size(state, game, settings) is not None)
     progress = GameProgress(
-        gain_times=gain_times, failed_tests=count_plateau_tests(learner), stalled_since=stalled_since or 0.0
+        gain_times=gain_times,
+        rated_champions=sum(
+            reign.kind == "gate" and reign.sha256 in learner.ladder_ratings for reign in learner.reigns
+        ),
+        failed_tests=count_plateau_tests(learner),
+        stalled_since=stalled_since or 0.0,
     )
 
     for kind in ("training", "gauntlet", "selfplay"):

@@ -57,6 +57,15 @@ def test_only_a_gain_of_this_rental_lets_the_fleet_grow(age_s, useful):
     assert count_useful_machines(rental.ledger, rental.view) == useful
 
 
+@pytest.mark.parametrize(("gains", "other_champions", "counts"), [(1, 4, True), (1, 40, False), (2, 40, True)])
+def test_a_single_gain_among_many_champions_is_taken_for_chance(gains, other_champions, counts):
+    rental = TrackedRental()
+    rental.report(GAMES[1], rated_champions=other_champions)
+    rental.report(GAMES[0], gain_times=(rental.now,) * gains, rated_champions=gains)
+    assert (rental.ledger.gains.renewed_at == rental.now) == counts
+    assert (count_useful_machines(rental.ledger, rental.view) > 2) == counts
+
+
 @pytest.mark.parametrize(("gains", "failed_tests", "earned"), [(2, 0, 4), (5, 0, 16), (3, 1, 4), (1, 1, 0)])
 def test_a_game_earns_machines_by_its_gains_and_failed_tests(gains, failed_tests, earned):
     rental = TrackedRental()
