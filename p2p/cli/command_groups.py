@@ -7,7 +7,7 @@ from typer.core import TyperGroup
 RUN_NODE = "run-node"  # the name in `ringrift` for `ringrift-p2p` without a command
 HELP_PANELS = {
     "ringrift": {
-        "Most used commands": (
+        "Commands that most people need": (
             "learn",
             "play",
             "rent",

@@ -60,3 +60,7 @@ def test_both_spellings_give_the_same_message_and_exit_code(tmp_path, line, exit
     released = run_cli(*line.removeprefix("run-node").split(), "--data-dir", tmp_path, command=node.main)
     assert result.returncode == released.returncode == exit_code
     assert result.stderr == released.stderr
+
+
+def test_scripts_that_read_the_help_find_every_panel_of_commands_by_its_first_word():
+    assert {title.split()[0] for panels in HELP_PANELS.values() for title in panels} == {"Commands"}
