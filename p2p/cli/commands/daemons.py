@@ -87,7 +87,7 @@ def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: b
 def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
     """Show the named daemons, or all if there are no names. The JSON output always has all."""
     from p2p.api.schemas.responses import DaemonsResponse
-    from p2p.cli.node_commands.status import make_console
+    from p2p.cli.console import make_console
     from p2p.cli.views.cluster_tables import daemons_table
 
     content = call_node(node, "/admin/daemons")

@@ -211,7 +211,7 @@ def require_no_running_loop(settings: "Settings") -> None:
 def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
     """Print the status of the loop. If no loop is running, build it from the state in the folder."""
     from managers.report.status_records import NodeStatus
-    from p2p.cli.node_commands.status import make_console
+    from p2p.cli.console import make_console
     from p2p.cli.target_node import NodeTarget, call_node, parse_response
     from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable
@@ -230,7 +230,7 @@ def print_loop_status(settings: "Settings", *, as_json: bool) -> None:
 def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     """Show the loop until it ends or Ctrl-C. Returns the exit code."""
     from managers.report.status_records import NodeStatus
-    from p2p.cli.node_commands.status import watch_status
+    from p2p.cli.console import watch_status
     from p2p.cli.target_node import NodeTarget, parse_response
     from p2p.cli.views.status import render_status
     from p2p.transport.client.errors import NodeUnreachable

@@ -8,7 +8,7 @@ from urllib.parse import quote, urlencode
 import typer
 
 from p2p.cli.command_groups import OptionalArgumentGroup
-from p2p.cli.node_commands.status import make_console
+from p2p.cli.console import make_console
 from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,

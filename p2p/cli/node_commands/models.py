@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p.cli.node_commands.status import make_console
+from p2p.cli.console import make_console
 from p2p.cli.shared_options import GameOption
 from p2p.cli.target_node import (
     FolderOption,

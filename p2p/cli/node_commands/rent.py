@@ -216,7 +216,7 @@ def print_costs(costs: "CostReport", *, as_json: bool) -> None:
     if as_json:
         typer.echo(costs.model_dump_json())
     else:
-        from p2p.cli.node_commands.status import make_console
+        from p2p.cli.console import make_console
         from p2p.cli.views.rental_costs import render_costs
 
         make_console().print(render_costs(costs))

@@ -1,13 +1,12 @@
 """`ringrift status`, which shows how a running node is doing, and `probe`, a container's health check."""
 
-import time
-from collections.abc import Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated, NoReturn
+from typing import TYPE_CHECKING, Annotated
 from urllib.parse import urlencode
 
 import typer
 
+from p2p.cli.console import make_console, watch_status
 from p2p.cli.shared_options import pause_gc_for_imports
 from p2p.cli.target_node import (
     FolderOption,
@@ -22,11 +21,10 @@ from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
 from ringrift_core.errors import RingriftError
 
 if TYPE_CHECKING:
-    from rich.console import Console, RenderableType
+    from rich.console import RenderableType
 
     from managers.report.summary.records import ClusterSummary
 
-NO_TERMINAL_WIDTH = 140  # columns
 WATCH_S = 1.0  # pause between two requests; a node updates its status once a second
 WatchOption = Annotated[bool, typer.Option("--watch", help="Refresh the display every second, until Ctrl-C.")]
 LiveOption = Annotated[bool, typer.Option("--live", help="Check only that the node responds, even without a cluster.")]
@@ -113,43 +111,6 @@ def render_node_status(content: bytes, summary: "ClusterSummary | None" = None) 
     role = Text(format_node_role(status))
     details = Group(*render_advice(status, summary), role, render_header(status), render_status_body(status))
     return Group(details, Text(NO_SUMMARY, "dim")) if summary is None else Group(render_summary(summary), details)
-
-
-def make_console() -> "Console":
-    """Return the console for tables. It is NO_TERMINAL_WIDTH columns wide if the output is not a terminal."""
-    from rich.console import Console
-
-    console = Console(highlight=False)
-    return console if console.is_terminal else Console(width=NO_TERMINAL_WIDTH, highlight=False)
-
-
-def watch_status(
-    node: NodeTarget,
-    view: Callable[[bytes], "RenderableType"],
-    pause_s: float,
-    *,
-    as_json: bool,
-    plain: bool = False,
-    path: str = "/status",
-) -> None:
-    """Show each new status until Ctrl-C, in place on a terminal. Raises NodeUnreachable when the node stops."""
-    from rich.live import Live
-    from rich.text import Text
-
-    def show_all(show: Callable[[bytes], None]) -> NoReturn:
-        while True:
-            show(call_node(node, path))
-            time.sleep(pause_s)
-
-    try:
-        if as_json:
-            show_all(typer.echo)
-        if plain or not make_console().is_terminal:
-            show_all(lambda content: make_console().print(view(content), ""))
-        with Live(Text("connecting"), console=make_console(), auto_refresh=False) as live:
-            show_all(lambda content: live.update(view(content), refresh=True))
-    except KeyboardInterrupt:
-        return
 
 
 def probe(url: UrlOption = None, data_dir: FolderOption = None, live: LiveOption = False) -> None:

@@ -96,7 +96,7 @@ def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> N
 
 
 def _print_voters(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
-    from p2p.cli.node_commands.status import make_console
+    from p2p.cli.console import make_console
     from p2p.cli.views.cluster_tables import format_voters_summary, voters_table
     from p2p.membership.voters.records import VotersResponse
 

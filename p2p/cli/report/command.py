@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from p2p.cli.node_commands.status import PeriodOption, make_console
+from p2p.cli.console import make_console
+from p2p.cli.node_commands.status import PeriodOption
 from p2p.cli.target_node import (
     FolderOption,
     NodeTarget,

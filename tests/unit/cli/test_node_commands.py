@@ -15,10 +15,10 @@ from managers.report.status_lists import SlowdownCause
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
 from p2p.api.schemas.cluster_settings import ConfigResponse
 from p2p.api.schemas.responses import DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
+from p2p.cli.console import watch_status
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
 from p2p.cli.node import main as node_main
-from p2p.cli.node_commands.status import watch_status
 from p2p.cli.shared_options import parse_peers_option
 from p2p.cli.views.settings import format_settings
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_address_aliases
@@ -357,7 +357,7 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
             raise KeyboardInterrupt
         return str(len(printed)).encode()
 
-    monkeypatch.setattr("p2p.cli.node_commands.status.call_node", answer)
+    monkeypatch.setattr("p2p.cli.console.call_node", answer)
     watch_status(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]
 
