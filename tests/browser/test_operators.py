@@ -59,7 +59,9 @@ def add_outage(body, path):
 async def overview_has_incidents_rollbacks_and_duties(page, prepared):
     prepared.cluster, prepared.changed = FakeCluster(state="empty"), add_outage
     await page.open(prepared.url)
-    await page.click("document.querySelector('.incidents summary')")
+    await shows(page, "Recent incidents")
+    # The panels above are still loading and move the list, so a click at its coordinates could miss.
+    await page.js("document.querySelector('.incidents summary').click()")
     for text in ("gpu-1 is down. (2 more like this)", "Back to v1", "Training of hex8_2p\n2 hours ago", "overdue"):
         await shows(page, text)
     await go(page, "events")
