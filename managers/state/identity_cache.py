@@ -20,7 +20,7 @@ def cache_by_identity(size_max: int) -> Callable[[Callable[[TableT], ResultT]], 
         entries: dict[int, tuple[TableT, ResultT]] = {}
 
         @wraps(compute)
-        def look_up(table: TableT) -> ResultT:
+        def wrapper(table: TableT) -> ResultT:
             entry = entries.get(id(table))
             if entry is None:
                 if len(entries) >= size_max:
@@ -29,6 +29,6 @@ def cache_by_identity(size_max: int) -> Callable[[Callable[[TableT], ResultT]], 
                 entries[id(table)] = entry
             return entry[1]
 
-        return look_up
+        return wrapper
 
     return decorate

@@ -21,7 +21,7 @@ def cache_until_nets_change(
     entries: dict[Hashable, tuple[Learner, ResultT]] = {}
 
     @wraps(compute)
-    def look_up(learner: Learner, /, *args: Options.args, **kwargs: Options.kwargs) -> ResultT:
+    def wrapper(learner: Learner, /, *args: Options.args, **kwargs: Options.kwargs) -> ResultT:
         key = (learner.game, args, *kwargs.items())
         entry = entries.get(key)
         if entry is None or not _have_same_nets(entry[0], learner):
@@ -29,7 +29,7 @@ def cache_until_nets_change(
             entries[key] = entry
         return entry[1]
 
-    return look_up
+    return wrapper
 
 
 def _have_same_nets(learner: Learner, other: Learner) -> bool:
