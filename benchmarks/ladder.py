@@ -88,10 +88,10 @@ def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
     yield from ((player, opponent, cheap_games) for player, opponent in PAIRS_WITHOUT_SEARCH)
 
 
-def play_pair(key: ConfigKey, player: str, opponent: str, games: int) -> PairResult:
-    """Play a match from openings of its own."""
+def play_pair(key: ConfigKey, player: str, opponent: str, games: int, extra_seed: Sequence[int] = ()) -> PairResult:
+    """Play a match from openings of its own. `extra_seed` gives further matches of a pair other openings."""
     book = OpeningBook.of(key, BOOK_BY_SEARCH[LADDER_SEARCH])
-    seed = [crc32(f"{player} {opponent}".encode())]
+    seed = [crc32(f"{player} {opponent}".encode()), *extra_seed]
     one, other = (load_agent(name, key, search=LADDER_SEARCH) for name in (player, opponent))
     series = MatchSeries("ladder", one, other, book, book.draw(games // key.players, seed), seed)
     started_s = process_time()

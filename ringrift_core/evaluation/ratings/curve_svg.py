@@ -89,14 +89,14 @@ def render_curve_svg(curve: LearningCurve) -> str:
         f"viewBox='0 0 {WIDTH_PX:.0f} {height:.0f}' role='img' aria-label='{heading}' {FONT}>",
         STYLE,
         "<rect class='paper' width='100%' height='100%'/>",
-        _svg_text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
-        _svg_text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
+        svg_text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
+        svg_text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
         *_draw_legend(curve),
         *_draw_x_axis(curve, x_scale),
         *_draw_win_rate_panel(curve, x_scale),
         *_draw_game_counts(curve, x_scale),
         *_draw_elo_panel(curve, x_scale),
-        *(_svg_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
+        *(svg_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
         "</svg>",
     ]
     return "\n".join(parts) + "\n"
@@ -171,13 +171,13 @@ def _draw_legend(curve: LearningCurve) -> list[str]:
         count_text = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
         label = f"against {REFERENCES[number].name}, {count_text} games per net"
         mark = _draw_marker(CLASSES[number], x + 6, 86, hollow=False)
-        parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _svg_text(x + 18, 90, label, "ink"))
+        parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + svg_text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
         note = "no net has played a match with only random or only heuristic-v1 as opponents"
-        return [_svg_text(LEFT_PX, 90, note, "faint")]
+        return [svg_text(LEFT_PX, 90, note, "faint")]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
-    return [*parts, _svg_text(x + 30, 90, "needed to pass the gate", "ink")]
+    return [*parts, svg_text(x + 30, 90, "needed to pass the gate", "ink")]
 
 
 def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
@@ -194,7 +194,7 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         parts.append(
             f"<g class='{CLASSES[number]}'><line class='gate' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' stroke-dasharray='5 4' opacity='.75'/>"
-            f"{_svg_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
+            f"{svg_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
         )
 
     # One line of win rates for each reference player.
@@ -212,7 +212,7 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
             )
             for point, share in results
         ]
-        line = _draw_polyline((x_scale.to_px(point.x) + dodge, y_scale.to_px(share.value)) for point, share in results)
+        line = draw_polyline((x_scale.to_px(point.x) + dodge, y_scale.to_px(share.value)) for point, share in results)
         parts.append(f"<g class='{CLASSES[number]}'>{line}{''.join(marks)}</g>")
     return parts
 
@@ -235,7 +235,7 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         parts.append(
             f"<g class='{css}'><line class='level' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' opacity='.75'/>"
-            f"{_svg_text(RIGHT_PX + 8, label_y + 4, f'{name} {elo:.0f}', 'own')}</g>"
+            f"{svg_text(RIGHT_PX + 8, label_y + 4, f'{name} {elo:.0f}', 'own')}</g>"
         )
 
     marks = [
@@ -249,7 +249,7 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         )
         for point in curve.points
     ]
-    line = _draw_polyline((x_scale.to_px(point.x), y_scale.to_px(point.elo)) for point in curve.points)
+    line = draw_polyline((x_scale.to_px(point.x), y_scale.to_px(point.elo)) for point in curve.points)
     return [*parts, f"<g class='elo'>{line}{''.join(marks)}</g>"]
 
 
@@ -269,10 +269,10 @@ def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         text_css = "own" if css in CLASSES else css
         visible_points = _labels_that_fit(x_positions, [LETTER_PX * len(text) for text in labels])
         numbers = [
-            _svg_text(x_positions[point], y, labels[point], text_css, anchor="middle", size=11)
+            svg_text(x_positions[point], y, labels[point], text_css, anchor="middle", size=11)
             for point in visible_points
         ]
-        heading = _svg_text(LEFT_PX - 8, y, label, text_css, anchor="end", size=11)
+        heading = svg_text(LEFT_PX - 8, y, label, text_css, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
     return parts
 
@@ -305,9 +305,9 @@ def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
             f"<line class='grid' x1='{x:.1f}' y1='{low + 0.5}' x2='{x:.1f}' y2='{high}'/>"
             for low, high in (SHARES_PX, ELO_PX)
         ]
-        parts.append(_svg_text(x, ELO_PX[1] + 18, labels[number], "tick-x faint", anchor="middle"))
+        parts.append(svg_text(x, ELO_PX[1] + 18, labels[number], "tick-x faint", anchor="middle"))
     name = curve.axis.value + (" (logarithmic)" if x_scale.knee else "")
-    return [*parts, _svg_text((LEFT_PX + RIGHT_PX) / 2, ELO_PX[1] + 38, name, "ink", anchor="middle")]
+    return [*parts, svg_text((LEFT_PX + RIGHT_PX) / 2, ELO_PX[1] + 38, name, "ink", anchor="middle")]
 
 
 def _footnotes(curve: LearningCurve) -> list[str]:
@@ -336,7 +336,7 @@ def _draw_panel_frame(panel: tuple[float, float], label: str) -> list[str]:
 
 def _draw_gridline(y: float, label: str) -> str:
     line = f"<line class='grid' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}'/>"
-    return line + _svg_text(LEFT_PX - 8, y + 4, label, "tick-y faint", anchor="end")
+    return line + svg_text(LEFT_PX - 8, y + 4, label, "tick-y faint", anchor="end")
 
 
 def _draw_error_bar(css: str, x: float, heights: Iterable[float], *, hollow: bool, pale: bool, title: str) -> str:
@@ -361,7 +361,8 @@ def _draw_marker(css: str, x: float, y: float, *, hollow: bool) -> str:
     return f"<path d='M{x:.1f} {y - 5.2:.1f}l5.2 5.2l-5.2 5.2l-5.2 -5.2z' {style}/>"
 
 
-def _draw_polyline(places: Iterable[tuple[float, float]]) -> str:
+def draw_polyline(places: Iterable[tuple[float, float]]) -> str:
+    """Draw a line through points in px, in the colour of its group."""
     points = " ".join(f"{x:.1f},{y:.1f}" for x, y in places)
     return f"<polyline points='{points}' fill='none' stroke='currentColor' stroke-width='1.6' opacity='.55'/>"
 
@@ -376,7 +377,7 @@ def _escaped_name(point: LearningCurvePoint) -> str:
     return escape(replace_unprintable(point.agent.name)[:NAME_MAX])
 
 
-def _svg_text(
+def svg_text(
     x: float, y: float, text: str, css: str, *, anchor: str = "start", size: int = 12, weight: int | None = None
 ) -> str:
     """A line of text; with the class `own` it takes the colour of its group."""
