@@ -65,7 +65,10 @@ from ringrift_core.training.sample_reuse import plan_training_steps, spent_sampl
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 LOG_EVERY = 50  # steps between two lines of the metrics file
-VALIDATION_BATCH = 1024
+VALIDATION_BATCH = 256
+# A window with this many samples, plus this many batches, is not loaded in advance to check that it fills a batch.
+AMPLE_SAMPLES = 20_000
+AMPLE_BATCHES = 8
 REPORT_EVERY_S = 1.0
 ELAPSED_MIN_S = 1e-3  # lower limit on the time that a rate is divided by
 
@@ -346,7 +349,8 @@ class TrainingSession:
 
             # Both calls raise if there are too few samples, before anything is written.
             self._plan_steps(window)
-            next(self._make_sample_stream(window).batches())
+            if window.distinct_sample_estimate < AMPLE_SAMPLES + AMPLE_BATCHES * self._spec.batch:
+                next(self._make_sample_stream(window).batches())
             make_folder(self._spec.out)
             write_atomic(path, window.to_json())
 

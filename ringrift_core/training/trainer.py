@@ -194,7 +194,9 @@ class Trainer:
     @torch.no_grad()
     def validation_losses(self, inputs: NetInputs, targets: TrainingTargets) -> Losses:
         """The losses of the averaged weights on a batch."""
-        return self._compute_losses(self.average(inputs, auxiliary=True), inputs, targets)
+        use_cpu_kernels = inputs.cells.device.type == "cpu" and jit.COMPILED
+        forward = CpuTrainingNet(self.average) if use_cpu_kernels else self.average
+        return self._compute_losses(forward(inputs, auxiliary=True), inputs, targets)
 
     def has_finite_weights(self) -> bool:
         """True when every weight is a finite number, in the net and in the average."""

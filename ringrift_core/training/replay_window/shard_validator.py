@@ -17,6 +17,7 @@ from ringrift_core.selfplay.shard_arrays import counts_to_offsets
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_io import Shard, read_shard
 from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, error_without_path
+from ringrift_core.training.replay_window.replay_cache import ReplayCache
 
 GAMES_MIN = 50  # wins and lengths are checked only in shards with at least this many games
 WIN_SHARE_MAX = 0.9  # no agent may win a larger share of the games
@@ -28,19 +29,20 @@ SOFT_SHARE_MIN = 0.05  # at least this share of the policy targets must cover mo
 class ShardValidator:
     """Decides which shards are fit to train on, and finds games that are in several of them."""
 
-    def __init__(self, pool: Executor, cores: int) -> None:
+    def __init__(self, pool: Executor, cores: int, replays: ReplayCache | None = None) -> None:
         self.duplicates: dict[str, tuple[int, ...]] = {}  # indices of the repeated games in each fit shard, by digest
         self.refused: dict[str, tuple[str, str]] = {}  # file and reason of the unfit ones, by digest
         self._seen_games: set[str] = set()
         self._pool = pool
         self._cores = cores
+        self._replays = replays
         self._checks: dict[str, Future[list[str]]] = {}
 
     def iter_validating_ahead(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
         """Yield shards, and let the other cores check the next ones meanwhile."""
         pending = deque[ScannedShard]()
         for shard in shards:
-            self._checks[shard.sha256] = self._pool.submit(_verify_and_list_games, shard)
+            self._checks[shard.sha256] = self._pool.submit(_verify_and_list_games, shard, self._replays)
             pending.append(shard)
             if len(pending) == self._cores:
                 yield pending.popleft()
@@ -65,10 +67,13 @@ class ShardValidator:
         return was_seen
 
 
-def _verify_and_list_games(scanned: ScannedShard) -> list[str]:
+def _verify_and_list_games(scanned: ScannedShard, replays: ReplayCache | None) -> list[str]:
     """Replay a shard and return the ids of its games. Raises StorageError if it is unfit for training."""
     shard = read_first_intact_copy(scanned.paths)
-    shard.replayer().check_all_games()
+    if replays is None:
+        shard.replayer().check_all_games()
+    else:
+        replays.check_games(shard)
     if problem := find_quality_problem(shard):
         raise StorageError(problem)
     return shard.game_ids()

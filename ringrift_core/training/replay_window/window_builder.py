@@ -23,6 +23,7 @@ from ringrift_core.selfplay.shard_io import Shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.storage import read_bounded
 from ringrift_core.training.replay_window.manifest_scanner import ScannedShard, ShardScanner
+from ringrift_core.training.replay_window.replay_cache import ReplayCache
 from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, ShardSelector
 from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
 from ringrift_core.training.run_files.run_folder import WINDOW_BYTES_MAX
@@ -92,6 +93,11 @@ class ReplayWindow(BaseWindowRecord):
     def sample_count(self) -> int:
         """Samples in the window, duplicates included."""
         return sum(shard.samples for shard in self.shards)
+
+    @property
+    def distinct_sample_estimate(self) -> int:
+        """Samples in the window without duplicates, if all games of a shard were equally long."""
+        return sum(shard.samples * (shard.games - len(shard.duplicates)) // shard.games for shard in self.shards)
 
     @property
     def game_count(self) -> int:
@@ -175,13 +181,7 @@ def build_replay_window(
         scanner.read_all_manifests()
         choice = replace(choice, rows_made=sum(shard.rows for shard in scanner.scanned_shards))
 
-    # This pipeline is lazy: scanning and replaying stop once enough samples are selected.
-    with ThreadPoolExecutor(cores) as pool:
-        validator = ShardValidator(pool, cores)
-        ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(choice)))
-        chosen_shards = choice.select_shards(ordered, validator.is_usable)
-        pool.shutdown(cancel_futures=True)
-
+    chosen_shards, validator = _select_usable_shards(scanner, choice, ReplayCache(key), cores)
     refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
     if not chosen_shards:
         _raise_no_samples(store, key, refused)
@@ -209,6 +209,20 @@ def build_replay_window(
         evaluations_total=_estimate_total_net_evals(counted_shards, rows_total, past),
         refused=tuple(RejectedShard(file=file, reason=reason) for file, reason in refused),
     )
+
+
+def _select_usable_shards(
+    scanner: ShardScanner, selector: ShardSelector, replays: ReplayCache, cores: int
+) -> tuple[list[ScannedShard], ShardValidator]:
+    """Return the selected shards, and the validator with its findings."""
+    # This pipeline is lazy: scanning and replaying stop once enough samples are selected.
+    with ThreadPoolExecutor(cores) as pool:
+        validator = ShardValidator(pool, cores, replays)
+        ordered = validator.iter_validating_ahead(_prefer_net_over_heuristic(scanner.iter_by_priority(selector)))
+        chosen_shards = selector.select_shards(ordered, validator.is_usable)
+        pool.shutdown(cancel_futures=True)
+    replays.save()
+    return chosen_shards, validator
 
 
 def _raise_no_samples(store: ShardReader, key: ConfigKey, refused: list[tuple[str, str]]) -> NoReturn:

@@ -634,12 +634,12 @@ def full_after(writes: int) -> Callable[[Path, Path], Path]:
     return renaming
 
 
-@pytest.mark.parametrize("writes", range(10))
+@pytest.mark.parametrize("writes", range(11))
 def test_a_full_disk_at_any_file_is_said_and_the_run_goes_on_afterwards(tmp_path, data, monkeypatch, writes, straight):
-    """window.json, run.json, three states with their steps, the candidate; the tenth is not reached."""
+    """A run writes the replay cache, window.json, run.json, three states with their steps, and the candidate."""
     asked = spec(data, tmp_path / "run")
     monkeypatch.setattr(Path, "replace", full_after(writes))
-    if writes < 9:
+    if writes < 10:
         with pytest.raises(StorageError, match="the disk is full: free some space"):
             train(asked)
     else:

@@ -432,3 +432,17 @@ def test_what_is_no_window_is_refused(tmp_path):
 def test_a_window_carries_the_rules_it_was_made_by(tmp_path):
     shard(tmp_path)
     assert build_window(tmp_path).rules_digest == Game.RULES_DIGEST
+
+
+def test_the_next_window_replays_only_its_new_shards(tmp_path, monkeypatch):
+    monkeypatch.setenv("RINGRIFT_CACHE_DIR", str(tmp_path / "cache"))
+    shard(tmp_path, games(count=8, seed=1))
+    build_window(tmp_path)
+    new_shard = shard(tmp_path, games(count=8, seed=2))
+
+    def refuse(_replayer):
+        raise StorageError("replayed")
+
+    monkeypatch.setattr("ringrift_core.selfplay.shard_replay.ShardReplayer.check_all_games", refuse)
+    for _ in range(2):  # a shard that has failed is not remembered
+        assert reasons(build_window(tmp_path)) == {new_shard.name: "replayed"}
