@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
+from managers.jobs.fork_server import linux
 from ringrift_core.config.environment import disable_openmp_spinning
-from tests.forkserver import linux
 from tests.forkserver.plugin import ForkServerPlugin
 from tests.support.system.skips import summarize_skips
 from tests.tiers.cost_table import BUDGETS_CPU_S, file_of, read_table, tier_of

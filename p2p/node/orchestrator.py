@@ -17,6 +17,7 @@ from functools import partial
 
 from managers.deciders.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
+from managers.jobs.fork_server.client import create_fork_client
 from managers.jobs.local.launcher import LocalLauncher, WatchdogAndLogSettings, job_command
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
@@ -180,6 +181,7 @@ async def run_node_components(
             WatchdogAndLogSettings(stop_s=settings.jobs.stop_seconds),
             command=job_command(settings),
             get_hang_s=lambda: live_settings.for_own_jobs.jobs.hang_seconds,
+            fork_client=create_fork_client(job_command(settings)),
         ) as launcher,
     ):
         if isinstance(consensus.engine, LocalConsensus):

@@ -283,6 +283,12 @@ def copy_environment() -> dict[str, str]:
     return dict(os.environ)
 
 
+def replace_environment(environment: Mapping[str, str]) -> None:
+    """Give this process exactly these variables."""
+    os.environ.clear()
+    os.environ.update(environment)
+
+
 def read_variable(name: str, environment: Mapping[str, str]) -> Value | None:
     """The value of a variable, None when it is not set; ConfigError when it is invalid."""
     assert name not in SECRETS, name

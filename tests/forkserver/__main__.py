@@ -6,7 +6,7 @@ For a node that starts many processes where the server of pytest cannot reach, a
 import runpy
 import sys
 
-from tests.forkserver import linux
+from managers.jobs.fork_server import linux
 from tests.forkserver.preload import preload
 from tests.forkserver.server import fork_own_server
 

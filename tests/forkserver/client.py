@@ -6,14 +6,13 @@ import resource
 import signal
 import socket
 import subprocess
-import threading
 from collections import namedtuple
 from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
-from tests.forkserver import linux
+from managers.jobs.fork_server import linux
 from tests.forkserver.program import parse_program
 
 ROOT = Path(__file__).parents[2]
@@ -61,7 +60,6 @@ class ForkClient:
         self._connection = connection
         self._conditions = startup_conditions(os.environ)
         self._owner = os.getpid()
-        self._lock = threading.Lock()
         self.is_enabled = True
 
     def install(self):
@@ -78,7 +76,7 @@ class ForkClient:
         descriptors |= {kept: kept for kept in call.kept_fds if kept != call.error}
         request = pickle.dumps(_build_request(call, list(descriptors)))
         reader, writer = os.pipe()
-        with self._lock, linux.adopting_orphans(), open(reader, "rb") as reply:
+        with linux.adopting_orphans(), open(reader, "rb") as reply:
             try:
                 socket.send_fds(self._connection, [request], [writer, *descriptors.values()])
             finally:

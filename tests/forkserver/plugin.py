@@ -32,6 +32,7 @@ FORKED = (
 FRESH = (
     "tests/e2e/cluster/test_three_nodes.py::test_a_cluster_of_one_grows",
     "tests/e2e/jobs/test_loop_command.py",
+    "tests/e2e/jobs/test_fork_server.py",
     "tests/e2e/jobs/test_launcher.py",
     "tests/e2e/jobs/test_one_thread.py",
     "tests/e2e/node/test_event_loop_blocking.py",

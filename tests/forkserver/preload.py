@@ -8,6 +8,8 @@ import sys
 import tempfile
 from importlib import import_module
 
+from ringrift_core.jobs.preloading import load_cached_kernels, refresh_libraries
+
 PACKAGES = ("ringrift_core", "managers", "p2p")
 RARELY_USED = ("__main__", "onnx")
 LAZY_IMPORTS = ("torch.distributed.run", "torch._dynamo")  # DistributedDataParallel imports the compiler
@@ -21,36 +23,18 @@ def preload():
                 import_module(module.name)
     for name in LAZY_IMPORTS:
         import_module(name)
-    _load_kernels()
+    load_cached_kernels()
     gc.freeze()
     gc.enable()
 
 
-def _load_kernels():
-    from ringrift_core.game.rules import jit
-    from ringrift_core.kernel_cache import KernelSet, is_compiled
-
-    if jit.COMPILED and is_compiled(KernelSet.ALL):
-        for entry in jit.ENTRIES.values():
-            if not entry.compiled.targetoptions.get("parallel"):  # their thread pool does not survive a fork
-                entry.compiled.compile(entry.arguments)
-
-
 def refresh_after_fork():
     """Draw again what imports have drawn at random, and read again what they have read from the environment."""
-    import numba
-    import numpy as np
-    import torch
-
     from p2p.membership.addresses import clone_check, dial_back
 
     dial_back.OWN_NONCE_PREFIX = secrets.token_hex(len(dial_back.OWN_NONCE_PREFIX) // 2)
     clone_check.OWN_NONCE_PREFIX = dial_back.OWN_NONCE_PREFIX
-    np.random.seed()  # noqa: NPY002
-    torch.default_generator.seed()
-    numba.config.reload_config()
-    if threads := os.environ.get("OMP_NUM_THREADS"):
-        torch.set_num_threads(int(threads))
+    refresh_libraries()
     tempfile.tempdir = None
     sys.path[:0] = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     sys.stdout.reconfigure(line_buffering=os.isatty(1))

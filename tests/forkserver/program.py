@@ -1,16 +1,15 @@
 """Which command lines a fork can run, and running them as the interpreter would."""
 
-import atexit
 import os
 import re
 import runpy
 import signal
 import sys
-import threading
-from contextlib import suppress
 from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
+
+from managers.jobs.fork_server.linux import run_exit_handlers
 
 SCRIPTS = frozenset(str(Path(sys.executable).with_name(name)) for name in ("ringrift", "ringrift-p2p"))
 PRELOADED_NAME = re.compile(r"\b(p2p|managers|ringrift|ringrift_core|tests|torch)\b")
@@ -47,11 +46,7 @@ def run_and_exit(program):
     if not isinstance(status, int):
         print(status, file=sys.stderr)
         status = 1
-    threading._shutdown()
-    atexit._run_exitfuncs()
-    for stream in (sys.stdout, sys.stderr):
-        with suppress(OSError, ValueError):
-            stream.flush()
+    run_exit_handlers()
     if status is signal.SIGINT:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         signal.raise_signal(signal.SIGINT)

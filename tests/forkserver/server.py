@@ -13,11 +13,11 @@ import resource
 import signal
 import socket
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 
-from tests.forkserver import linux
+from managers.jobs.fork_server import linux
+from ringrift_core.jobs import preloading
 from tests.forkserver.client import SERVER_NAME, ForkClient
 from tests.forkserver.preload import preload, refresh_after_fork
 from tests.forkserver.program import parse_program, run_and_exit
@@ -30,29 +30,20 @@ CHILDLESS = frozenset({"p2p.consensus", "ringrift_core.selfplay.reader", "ringri
 
 def serve(connection):
     """Never returns: the server exits with its client, and each fork with its program."""
-    linux.set_name(SERVER_NAME)
+    _set_name(SERVER_NAME)
     while True:
         message, descriptors, _, _ = socket.recv_fds(connection, REQUEST_BYTES_MAX, DESCRIPTORS_MAX)
         if not message:
             os._exit(0)
-        if _fork_orphan():
+        if linux.fork_orphan():
             connection.close()
             _become(pickle.loads(message), descriptors)
         for descriptor in descriptors:
             os.close(descriptor)
 
 
-def _fork_orphan():
-    """True in the new process, once the client has adopted it."""
-    if child := os.fork():
-        os.waitpid(child, 0)
-        return False
-    parent = os.getpid()
-    if os.fork():
-        os._exit(0)
-    while os.getppid() == parent:
-        time.sleep(0.002)
-    return True
+def _set_name(name):
+    Path("/proc/self/comm").write_text(name)
 
 
 def _become(request, descriptors):
@@ -62,7 +53,9 @@ def _become(request, descriptors):
     # Our own descriptors move above those that the program expects
     first_free = max(request["descriptors"]) + 1
     reply, *sources = [_move_up(descriptor, first_free) for descriptor in descriptors]
-    if program.source not in CHILDLESS:
+    if program.source == "managers.jobs.fork_server":
+        preloading.run_forked_job = _run_job_with_own_server
+    elif program.source not in CHILDLESS:
         fork_own_server([reply, *sources], first_free)
     for source, target in zip(sources, request["descriptors"], strict=True):
         os.dup2(source, target)
@@ -73,6 +66,12 @@ def _become(request, descriptors):
     os.close(reply)
     refresh_after_fork()
     run_and_exit(program)
+
+
+def _run_job_with_own_server(spec_path, run=preloading.run_forked_job):
+    """Let a job from a node's fork server fork its ranks and loaders too."""
+    fork_own_server()
+    return run(spec_path)
 
 
 def _move_up(descriptor, lowest):
@@ -117,8 +116,8 @@ def _inherit(request):
         signal.signal(number, signal.SIG_IGN)
     os.environ.clear()
     os.environ.update(request["environment"])
-    linux.set_name(Path(request["words"][0]).name)
-    linux.set_title(map(os.fsencode, request["words"]), map(b"=".join, os.environb.items()))
+    _set_name(Path(request["words"][0]).name)
+    linux.set_title(request["words"], os.environ)
 
 
 def main():

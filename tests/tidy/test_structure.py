@@ -83,6 +83,7 @@ CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispat
     "managers.events.delivery",
     "p2p.transport.server.error_responses",
     "managers.state.reducers.apply_command",
+    "managers.jobs.fork_server.__main__",
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",
     "ringrift_core.serving.__main__",
@@ -116,6 +117,7 @@ def test_every_module_is_used():
     """By another module or script of ours, or as the target of a console script or of `python -m`."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     started = {target.split(":")[0] for target in project["scripts"].values()} | {
+        "managers.jobs.fork_server.__main__",
         "managers.jobs.slurm_job",
         "p2p.__main__",
         "p2p.backup.__main__",

@@ -22,11 +22,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
+from managers.jobs.fork_server.client import ForkServerClient
+from managers.jobs.fork_server.protocol import FORKABLE_COMMAND
 from managers.jobs.job_log import RotatingJobLog, prune_old_logs
 from managers.jobs.local import orphans
 from managers.jobs.local.environment import build_job_environment
 from managers.jobs.local.exit_cause import hang_message, memory_limit_message
-from managers.jobs.local.job_process import LocalJobProcess
+from managers.jobs.local.job_process import REAP_S, LocalJobProcess
 from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
 from managers.machine.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
@@ -35,7 +37,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_atomic
 
-JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # the path of the spec is appended
+JOB_COMMAND = FORKABLE_COMMAND  # the path of the spec is appended
 SLURM_COMMAND = (sys.executable, "-P", "-m", "managers.jobs.slurm_job")  # the same job on another machine
 SAMPLE_S_MAX = 30.0  # timeout of one sample of all processes; /proc responds in milliseconds
 
@@ -73,11 +75,13 @@ class LocalLauncher:
         environment: Mapping[str, str] | None = None,
         monotonic: Callable[[], float] = time.monotonic,
         get_hang_s: Callable[[], float] | None = None,
+        fork_client: ForkServerClient | None = None,
     ) -> None:
         """Create a launcher, which `async with` starts.
 
         `jobs_folder` holds one folder per job. `command` starts a job, with the path of its spec appended. `get_hang_s`
-        replaces `settings.hang_s` with a limit that may change while jobs run.
+        replaces `settings.hang_s` with a limit that may change while jobs run. With a `fork_client`, jobs are forks of
+        its server whenever that is ready.
         """
         self._jobs_folder = jobs_folder
         self._log_folder = log_folder
@@ -86,6 +90,7 @@ class LocalLauncher:
         self._command = tuple(command)
         self._environment = environment if environment is not None else copy_environment()
         self._monotonic = monotonic
+        self._fork_client = fork_client
         self._oom_detector = OomKillDetector()
         self._children: dict[str, LocalJobProcess] = {}
         self._starting: set[str] = set()
@@ -93,11 +98,14 @@ class LocalLauncher:
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="launcher-writer")
         self._sampler = ThreadPoolExecutor(1, thread_name_prefix="launcher-sampler")
         self._tasks = asyncio.TaskGroup()
-        self._watching: asyncio.Task[None] | None = None
+        self._periodic_tasks: list[asyncio.Task[None]] = []
 
     async def __aenter__(self) -> Self:
         await self._tasks.__aenter__()
-        self._watching = self._tasks.create_task(self._run_watchdog(), name="launcher-watch")
+        self._periodic_tasks.append(self._tasks.create_task(self._run_watchdog(), name="launcher-watch"))
+        if self._fork_client is not None:
+            maintenance = self._maintain_fork_server(self._fork_client)
+            self._periodic_tasks.append(self._tasks.create_task(maintenance, name="launcher-fork-server"))
         self._open = True
         return self
 
@@ -107,17 +115,22 @@ class LocalLauncher:
         self._open = False
         try:
             await asyncio.gather(*(child.stop(self._settings.stop_s) for child in self._children.values()))
+            if self._fork_client is not None:
+                stopping = asyncio.wrap_future(self._writer.submit(self._fork_client.stop))
+                await asyncio.wait([stopping], timeout=REAP_S)
         finally:
             for child in self._children.values():  # jobs that did not stop, or all jobs after a cancellation
                 child.group.signal(signal.SIGKILL)
                 child.exited.cancel()
-            if self._watching is not None:
-                self._watching.cancel()
+            for task in self._periodic_tasks:
+                task.cancel()
             try:
                 await self._tasks.__aexit__(kind, error, trace)
             finally:
                 for child in self._children.values():  # jobs whose monitors were cancelled before they began
                     child.publish_exit_if_missing()
+                if self._fork_client is not None:  # a cancellation may have skipped the call above
+                    self._writer.submit(self._fork_client.stop)
                 self._writer.shutdown(wait=False)
                 self._sampler.shutdown(wait=False, cancel_futures=True)
 
@@ -195,8 +208,9 @@ class LocalLauncher:
         prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())
 
+        fork = None if self._fork_client is None else self._fork_client.fork(str(spec), environment)
         try:
-            group = ProcessGroup([*self._command, str(spec)], environment)
+            group = ProcessGroup([*self._command, str(spec)], environment, fork)
         except LaunchError:
             orphans.remove_pid_record(request.folder)
             raise
@@ -234,6 +248,11 @@ class LocalLauncher:
         finally:
             child.publish_exit_if_missing()
             del self._children[child.name]  # remove it before the tasks that wait for its end resume
+
+    async def _maintain_fork_server(self, client: ForkServerClient) -> None:
+        while self._open:
+            await self._run_in_io_thread(partial(client.maintain, has_jobs=bool(self._children)))
+            await asyncio.sleep(self._settings.sample_s)
 
     async def _run_watchdog(self) -> None:
         """End jobs that take too much memory or show no sign of work."""

@@ -16,10 +16,11 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import IO
 
 import psutil
 
-from managers.runtime.child_processes import start_child
+from managers.runtime.child_processes import ChildProcess, start_child
 from managers.state.ports import LaunchError, LaunchMemoryError
 from ringrift_core.system.resources import oom_kill_count
 
@@ -48,11 +49,23 @@ class ProcessUsage:
     cpu_s: float
 
 
+@dataclass(slots=True)
+class AdoptedProcess:
+    """A child of this process that a fork server has started. The fields are those of `subprocess.Popen`."""
+
+    pid: int
+    stdout: IO[bytes]
+    stderr: IO[bytes]
+    returncode: int | None = None
+
+
 class ProcessGroup:
     """A child process that leads a process group. Call `wait` exactly once, in a separate thread."""
 
-    def __init__(self, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-        """Start the process, with pipes for its output.
+    def __init__(
+        self, arguments: Sequence[str], environment: Mapping[str, str], adopted: AdoptedProcess | None = None
+    ) -> None:
+        """Start the process with pipes for its output, unless it is already running as `adopted`.
 
         Raises LaunchError if that is not possible. The calling thread must outlive the process: the kernel may signal a
         child when the thread that started it ends.
@@ -60,28 +73,11 @@ class ProcessGroup:
         self._mark = environment[JOB_MARK_VAR]
         self._lock = threading.Lock()
         self._reaped = False
-        try:
-            self._popen = start_child(
-                arguments,
-                is_worker=True,
-                variables=environment,
-                inherit=False,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                # A new group but not a new session, in which nice would have no effect
-                # (ringrift_core/system/cpu_priority.py).
-                process_group=0,
-            )
-        except OSError as error:
-            reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
-            if error.errno == errno.ENOMEM:
-                raise LaunchMemoryError(f"out of memory: {reason}") from error
-            raise LaunchError(reason) from error
-        assert self._popen.stdout is not None and self._popen.stderr is not None  # noqa: PT018
-        self.pid = self._popen.pid
-        self.stdout = self._popen.stdout
-        self.stderr = self._popen.stderr
+        self._leader = adopted or _start_group_leader(arguments, environment)
+        assert self._leader.stdout is not None and self._leader.stderr is not None  # noqa: PT018
+        self.pid = self._leader.pid
+        self.stdout = self._leader.stdout
+        self.stderr = self._leader.stderr
 
     def signal(self, number: int) -> None:
         """Send a signal to the whole group. Nothing happens when it has ended. Never blocks."""
@@ -112,13 +108,34 @@ class ProcessGroup:
             if not pid:
                 return None
             self._reaped = True
-        self._popen.returncode = os.waitstatus_to_exitcode(status)
-        return ProcessExit(self._popen.returncode, usage.ru_utime + usage.ru_stime)
+        self._leader.returncode = os.waitstatus_to_exitcode(status)
+        return ProcessExit(self._leader.returncode, usage.ru_utime + usage.ru_stime)
 
     def close(self) -> None:
         """Close this side of the pipes, once nothing reads from them."""
         self.stdout.close()
         self.stderr.close()
+
+
+def _start_group_leader(arguments: Sequence[str], environment: Mapping[str, str]) -> ChildProcess:
+    try:
+        return start_child(
+            arguments,
+            is_worker=True,
+            variables=environment,
+            inherit=False,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            # A new group but not a new session, in which nice would have no effect
+            # (ringrift_core/system/cpu_priority.py).
+            process_group=0,
+        )
+    except OSError as error:
+        reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"
+        if error.errno == errno.ENOMEM:
+            raise LaunchMemoryError(f"out of memory: {reason}") from error
+        raise LaunchError(reason) from error
 
 
 def kill_env_marked_processes(marks: set[str]) -> None:
