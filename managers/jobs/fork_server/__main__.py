@@ -2,6 +2,7 @@
 
 The server never computes, so every job starts from the same state. It forks twice while the node adopts orphans. The
 job is then the node's own child: waiting, signals and CPU accounting work as usual, and it does not need the server.
+The server keeps the priority of the node, which waits for each fork. The job lowers its own.
 """
 
 import json
@@ -16,7 +17,6 @@ from managers.jobs.fork_server.protocol import CODE_CHANGED, FORKABLE_COMMAND, M
 from ringrift_core.config.environment import disable_openmp_spinning, replace_environment
 from ringrift_core.jobs import preloading
 from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
-from ringrift_core.system.cpu_priority import lower_priority
 
 STDIN = 0
 OUTPUT_DESCRIPTORS = (1, 2)  # standard output and standard error
@@ -25,7 +25,6 @@ OUTPUT_DESCRIPTORS = (1, 2)  # standard output and standard error
 def main() -> None:
     """Serve the node. In each fork, run the job and exit with its code."""
     exit_with_parent(sys.exit)
-    lower_priority()
     disable_openmp_spinning()
     with socket.socket(fileno=os.dup(STDIN)) as connection:
         try:
