@@ -16,12 +16,14 @@ from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobInputs
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMP_PREFIX
 
 LINK_FILE = "player.pth"  # in the folder of a job
 FETCH_S = 600.0  # timeout for fetching one net
-RETRY_S = 60.0  # delay before retrying a net that could not be fetched
+FIRST_RETRY_S = 2.0  # delay before retrying a net that could not be fetched; it doubles with each failure
+RETRY_S = 60.0  # the longest such delay
 
 logger = logging.getLogger(__name__)
 
@@ -33,6 +35,15 @@ class NetSymlink:
     game: str
     link: Path  # where the job looks for it
     net: str  # its digest
+
+
+@dataclass(frozen=True, slots=True)
+class FailedFetch:
+    """A net that could not be fetched, and when to try it again."""
+
+    net: str
+    failures: int
+    retry_at: float
 
 
 def initial_net_symlink(job: Job, folder: NodeFolder) -> NetSymlink | None:
@@ -60,7 +71,7 @@ class SelfplayNetUpdater:
     def __init__(self, folder: NodeFolder) -> None:
         self._folder = folder
         self._tasks: dict[str, asyncio.Task[None]] = {}  # by configuration
-        self._failed: dict[str, tuple[str, float]] = {}  # by configuration: the net, and when to try it again
+        self._failed: dict[str, FailedFetch] = {}  # by configuration
 
     def update(
         self, state: ClusterState, links: Collection[NetSymlink], group: asyncio.TaskGroup, inputs: JobInputs
@@ -70,13 +81,9 @@ class SelfplayNetUpdater:
         for game in {link.game for link in links}:
             net = state.learner(game).player
             outdated_links = [link for link in links if link.game == game and link.net != net]
-            failed_net, retry_at = self._failed.get(game, ("", 0.0))
-            if (
-                net is not None
-                and outdated_links
-                and game not in self._tasks
-                and (net != failed_net or now >= retry_at)
-            ):
+            failure = self._failed.get(game)
+            is_due = failure is None or failure.net != net or now >= failure.retry_at
+            if net is not None and outdated_links and game not in self._tasks and is_due:
                 relink = self._fetch_and_relink(game, net, outdated_links, inputs)
                 self._tasks[game] = group.create_task(relink, name=f"next net of {game}")
 
@@ -94,10 +101,12 @@ class SelfplayNetUpdater:
                 entry.net = net
             self._failed.pop(game, None)
         except (RingriftError, TimeoutError) as error:
-            last_failed_net, _ = self._failed.get(game, ("", 0.0))
-            if last_failed_net != net:
+            previous = self._failed.get(game)
+            earlier_failures = previous.failures if previous is not None and previous.net == net else 0
+            if not earlier_failures:
                 reason = str(error) or f"it did not arrive within {FETCH_S:g} s"
                 logger.warning("selfplay of %s cannot continue with net %s yet: %s", game, net[:16], reason)
-            self._failed[game] = (net, asyncio.get_running_loop().time() + RETRY_S)
+            retry_at = asyncio.get_running_loop().time() + backoff_s(FIRST_RETRY_S, earlier_failures, RETRY_S)
+            self._failed[game] = FailedFetch(net, earlier_failures + 1, retry_at)
         finally:
             del self._tasks[game]

@@ -102,7 +102,7 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
         inputs.come.set()
         node.consensus.cluster.train_net(B)
         await node.looks(group, 2 * RETRY_S + 10)
-        assert inputs.asked == [B] * 3
+        assert inputs.asked == [B] * 7, "after 2, 4, 8, 16, 32 and 60 s"
         assert caplog.text.count(inputs.error) == 1
         assert node.plays(node.child) == node.folder.net(A)
         inputs.error = ""
