@@ -13,7 +13,7 @@ API_KEY = "0123-a-key-of-a-provider"
 # Loaded by each Python process of the guest, so that its jobs crash as they would with a broken library
 CRASH = f"""
 import os, sys
-if "NUMBA_NUM_THREADS" in os.environ and any(word.endswith("spec.json") for word in sys.orig_argv):
+if "NUMBA_NUM_THREADS" in os.environ and any(word.endswith(("spec.json", "fork_server")) for word in sys.orig_argv):
     print("loading with api_key={API_KEY}\\n\\x1b[31mlibcuda is broken\\x1b[0m", flush=True)
     os._exit(7)
 """
