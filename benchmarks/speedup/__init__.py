@@ -26,8 +26,9 @@ What slowing leaves out:
 * The network has no latency or bandwidth limit, and the disk appears faster by the factor.
 * Nodes are members, not rented guests, so their shards are read but their games are not searched again.
 * Nodes share the host's caches and memory bandwidth, so a CPU second may achieve less than on separate machines.
-* Work shorter than about 0.15 CPU seconds runs at the host's speed. Requests are answered too quickly, and the tuners'
-  short timings measure the host. Only a training run's longer trials of thread counts see the node's cores.
+* Work shorter than about 0.15 CPU seconds runs at the host's speed, so requests are answered too quickly.
+* A suspension distorts the tuners' short timings, so a slowed node may choose a slower precision or batch size. Its
+  choices are in `nodes/*.cache/tuning`. A training run's trials of thread counts are long enough.
 * A process runs as fast as its busiest thread allows. That is right if one thread does the serial work and also its
   share of the parallel work, as with OpenMP. Threads or processes that take turns appear to overlap on a node with
   several cores, and waking a thread takes almost no time. Both effects favour such a node.

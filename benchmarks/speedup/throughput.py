@@ -1,4 +1,7 @@
-"""Computes a run's rates of work. They compare a slowed node with a real one far more sharply than Elo does. Pure."""
+"""Computes a run's rates of work. They compare a slowed node with a real one far more sharply than Elo does. Pure.
+
+Samples count only once they are in a shard, so the selfplay rates of a run's first minutes are too low.
+"""
 
 from collections.abc import Sequence
 
