@@ -37,7 +37,7 @@ from ringrift_core.game import batch  # noqa: F401 - this import and the next on
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
 from ringrift_core.jobs.runtime.lifecycle import exit_with_parent
-from ringrift_core.nn.kernels import encoding, forward, trunk_backprop  # noqa: F401
+from ringrift_core.nn.kernels import encoding, forward, net_backprop, trunk_backprop, weight_updates  # noqa: F401
 from ringrift_core.nn.tactics.kernels import features  # noqa: F401
 from ringrift_core.players.kernels import lookahead  # noqa: F401
 from ringrift_core.search.kernels import (  # noqa: F401

@@ -50,16 +50,10 @@ class Muon:
         """Update all weights that have a gradient."""
         for group in self.param_groups:
             weights = [weight for weight in group["params"] if weight.grad is not None]
-            if not group.get("muon"):
+            if group.get("muon"):
+                self._update_matrices(weights, group["lr"], group["weight_decay"])
+            else:
                 self._update_adamw(weights, group)
-                continue
-
-            by_shape = defaultdict(list)
-            for weight in weights:
-                by_shape[weight.shape].append(weight)
-            for same_shape in by_shape.values():
-                for first in range(0, len(same_shape), STACK_MAX):
-                    self._update_muon(same_shape[first : first + STACK_MAX], group["lr"], group["weight_decay"])
 
     def state_dict(self) -> dict[str, Any]:
         """Return the moments and the parameter groups, with each weight replaced by its index."""
@@ -97,6 +91,14 @@ class Muon:
         beta1, beta2 = group["betas"]
         options = {name: group[name] for name in ("lr", "weight_decay", "eps", "amsgrad", "maximize")}
         adamw(weights, gradients, means, squares, [], steps, beta1=beta1, beta2=beta2, **options)
+
+    def _update_matrices(self, weights: list[Any], rate: float, decay: float) -> None:
+        by_shape = defaultdict(list)
+        for weight in weights:
+            by_shape[weight.shape].append(weight)
+        for same_shape in by_shape.values():
+            for first in range(0, len(same_shape), STACK_MAX):
+                self._update_muon(same_shape[first : first + STACK_MAX], rate, decay)
 
     def _update_muon(self, weights: list[Any], rate: float, decay: float) -> None:
         """Update weights of one shape; a convolution counts as a matrix [output, input and tap]."""

@@ -28,6 +28,8 @@ from ringrift_core.game.rules import jit
 from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
 from ringrift_core.nn.backends.gpu_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
+from ringrift_core.training.cpu_gradients import CpuGradients
+from ringrift_core.training.cpu_muon import CpuMuon
 from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.loading.tensors import TrainingTargets
 from ringrift_core.training.losses import Losses, compute_losses
@@ -74,6 +76,8 @@ class Trainer:
         self.net = net.to(device).train()
         self.net.to(memory_format=self._format)  # type: ignore[call-overload]
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
+        self._weights: list[Tensor] = list(self.net.parameters())
+        self._average_weights: list[Tensor] = list(self.average.parameters())
         self.step_number = 0
         self.learning_rate = 0.0  # the rate used in the last step
         self.lr_scale = 1.0  # factor on the learning rate while other machines help
@@ -92,7 +96,9 @@ class Trainer:
         self._precision = MixedPrecision(device, dtype)
 
         use_cpu_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
-        self._forward: nn.Module = CpuTrainingNet(self.net) if use_cpu_kernels else self.net
+        needs_autograd = distributed or loss_weight != 1 or not use_cpu_kernels
+        self._cpu_gradients = None if needs_autograd else CpuGradients(self.net)
+        self._forward: nn.Module = CpuTrainingNet(self.net) if use_cpu_kernels and needs_autograd else self.net
         self._local_forward = self._forward  # a forward pass that does not involve the other ranks
         self._distributed = distributed
         # On GPUs, the ranks must agree on the number of micro-batches before the first step.
@@ -105,7 +111,8 @@ class Trainer:
             self._forward = DistributedDataParallel(self._forward, gradient_as_bucket_view=True)
 
         groups = parameter_groups(self.net, settings.weight_decay)
-        self._optimiser = Muon(groups, lr=settings.learning_rate, betas=ADAMW_BETAS)
+        optimiser_class = Muon if needs_autograd else CpuMuon
+        self._optimiser = optimiser_class(groups, lr=settings.learning_rate, betas=ADAMW_BETAS)
 
     @property
     def device_name(self) -> str:
@@ -126,7 +133,7 @@ class Trainer:
 
         losses = self._compute_gradients(inputs, targets, starts)
         # After an overflow in fp16, repeat the batch with a lower loss scale.
-        while not self._precision.step_unless_overflow(self._optimiser, self.net.parameters(), GRAD_NORM_MAX):
+        while not self._precision.step_unless_overflow(self._optimiser, self._weights, GRAD_NORM_MAX):
             losses = self._compute_gradients(inputs, targets, starts)
 
         self.step_number += 1
@@ -151,6 +158,13 @@ class Trainer:
 
     def _compute_gradients(self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""
+        if self._cpu_gradients is not None:
+            return self._cpu_gradients.compute(
+                inputs,
+                targets,
+                ownership_weight=self.settings.ownership_weight,
+                score_weight=self.settings.score_weight,
+            )
         if self._must_sync_split:
             # Find the split in a local trial pass. In a real step, the other ranks would wait for a rank that runs out
             # of memory.
@@ -240,7 +254,7 @@ class Trainer:
         """Move the averaged weights towards the trained ones."""
         # The decay starts low and rises to `ema`, so that the initial weights fade quickly.
         decay = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
-        torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - decay)
+        torch._foreach_lerp_(self._average_weights, self._weights, 1 - decay)
 
 
 def split_micro_batches(

@@ -1,10 +1,10 @@
 """CpuTrainingNet: trains a net with our own kernels for its trunk, on a CPU in fp32.
 
-The heads, the losses and the optimiser are those of torch.
+The heads, the losses and the optimiser are those of torch, as DistributedDataParallel needs. A run with one rank uses
+training/cpu_gradients.py instead.
 """
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from typing import Any
 
@@ -18,6 +18,7 @@ from ringrift_core.nn.kernels import trunk_backprop
 from ringrift_core.nn.kernels.arrays import FIRST, NONE, POOL, SECOND, TAPS
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
+from ringrift_core.system.worker_threads import map_in_threads
 
 SliceWorker = Callable[[slice, slice], None]  # takes some groups of a batch, and their positions
 
@@ -177,9 +178,4 @@ def split_batch_over_threads(work: SliceWorker, groups: int) -> None:
     """Divide the groups of a batch among as many threads as torch may use."""
     bounds = np.linspace(0, groups, min(groups, torch.get_num_threads()) + 1).astype(int).tolist()
     parts = [(slice(first, last), slice(first * LANES, last * LANES)) for first, last in pairwise(bounds)]
-    if len(parts) == 1:
-        work(*parts[0])
-        return
-    with ThreadPoolExecutor(len(parts)) as pool:
-        for future in [pool.submit(work, *part) for part in parts]:
-            future.result()
+    map_in_threads(lambda part: work(*part), parts, len(parts))

@@ -42,9 +42,14 @@ def aligned_zeros(*shape: int) -> Array:
     return torch.zeros(shape).numpy()
 
 
+def round_up(count: int, multiple: int) -> int:
+    """Return the least multiple of `multiple` that is at least `count`."""
+    return count + -count % multiple
+
+
 def padded_channels(net: Net) -> int:
     """Round a net's channels up to a multiple of LANES, because the kernels work on whole registers."""
-    return net.arch.channels + -net.arch.channels % LANES
+    return round_up(net.arch.channels, LANES)
 
 
 def pad_channels(net: Net, tensor: Tensor, *axes: int) -> Tensor:

@@ -82,14 +82,20 @@ def trunk_forward(
         steps = saved[group]
         count = min(LANES, len(cells) - start)
         run_stem(trunk, scratch, cells, shift, start, count)
-        for block in range(len(trunk.blocks)):
-            relu(scratch.x, steps[2 * block])
-            run_residual_block(trunk, block, scratch, scratch.x, steps[2 * block], steps[2 * block + 1])
-        last = steps[2 * len(trunk.blocks)]
-        relu(scratch.x, last)
-        mean_max_pool(last, scratch.pooled)
-        unpack_lanes(last, scratch.turned, out, start, count)
+        blocks_forward(trunk, scratch, steps)
+        unpack_lanes(steps[len(steps) - 1], scratch.turned, out, start, count)
         unpack_lanes(scratch.pooled, scratch.turned, pooled, start, count)
+
+
+@kernel
+def blocks_forward(trunk: TrunkWeightArrays, scratch: Scratch, steps: Sequence[FloatRows]) -> None:
+    """Run all blocks on `scratch.x`. Save the group's activations in `steps`, and pool the last in `scratch.pooled`."""
+    for block in range(len(trunk.blocks)):
+        relu(scratch.x, steps[2 * block])
+        run_residual_block(trunk, block, scratch, scratch.x, steps[2 * block], steps[2 * block + 1])
+    last = steps[len(steps) - 1]
+    relu(scratch.x, last)
+    mean_max_pool(last, scratch.pooled)
 
 
 @kernel
@@ -241,6 +247,20 @@ def block_backward(
 
 
 @kernel
+def blocks_backward(
+    transposed: TrunkWeightArrays, grads: GradScratch, steps: Sequence[FloatRows], matrices: Floats, biases: FloatRows
+) -> None:
+    """Backpropagate `grads.x` and `grads.of_pooled` through `blocks_forward`, adding to the weights' gradients."""
+    last = steps[len(steps) - 1]
+    mean_max_pool(last, grads.pooled)
+    pool_backward(last, grads.pooled, grads.of_pooled, grads.ties, grads.x)
+    relu_backward(grads.x, last)
+    for from_end in range(1, len(transposed.blocks) + 1):
+        block = len(transposed.blocks) - from_end
+        block_backward(transposed, grads, block, steps[2 * block], steps[2 * block + 1], matrices, biases)
+
+
+@kernel
 def stem_backward(
     transposed: TrunkWeightArrays,
     grads: GradScratch,
@@ -283,18 +303,10 @@ def trunk_backward(
     [tap][part of inputs][part of outputs][OUTPUTS][LANES], and those of biases [channel][lane]. `transposed` has the
     matrices with inputs and outputs exchanged, and lists for each cell the cells that read it.
     """
-    steps = 2 * len(transposed.blocks)
     for group in range(len(saved)):
         start = group * LANES
         count = min(LANES, len(cells) - start)
         pack_lanes(out, grads.turned, grads.x, start, count)
         pack_lanes(pooled, grads.turned, grads.of_pooled, start, count)
-        mean_max_pool(saved[group][steps], grads.pooled)
-        pool_backward(saved[group][steps], grads.pooled, grads.of_pooled, grads.ties, grads.x)
-        relu_backward(grads.x, saved[group][steps])
-        for from_end in range(1, len(transposed.blocks) + 1):
-            block = len(transposed.blocks) - from_end
-            active = saved[group][2 * block]
-            hidden = saved[group][2 * block + 1]
-            block_backward(transposed, grads, block, active, hidden, matrices, biases)
+        blocks_backward(transposed, grads, saved[group], matrices, biases)
         stem_backward(transposed, grads, cells, start, count, table, shift)
