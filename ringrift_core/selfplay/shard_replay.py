@@ -122,7 +122,7 @@ class ShardReplayer:
             ("plies", columns.plies[games], endings[:, kernels.PLIES]),
             ("ranks", columns.ranks[games], endings[:, kernels.RANKS :]),
         ):
-            mismatches = np.flatnonzero((recorded != replayed).reshape(len(replayed), -1).any(axis=1))
+            mismatches = np.flatnonzero((recorded != replayed).any(axis=tuple(range(1, replayed.ndim))))
             if len(mismatches):
                 i = int(mismatches[0])
                 stored = recorded[i].tolist()

@@ -10,17 +10,20 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Self
 
+import numba
 import numpy as np
 import torch
 
 from ringrift_core.errors import RingriftError, StorageError, TrainingError
 from ringrift_core.training.loader import EMPTY_BLOCK, LoaderSpec, PipeClosedError, receive_int, send_int
 from ringrift_core.training.loading.batch_encoder import sample_offsets
-from ringrift_core.training.loading.batch_stream import SampleStream
+from ringrift_core.training.loading.batch_stream import SampleStream, StreamCursor
 from ringrift_core.training.loading.shared_batches import SharedBatchBuffer, create_memory_file
 from ringrift_core.training.loading.tensors import Batch, BatchTensorBuilder
 from ringrift_core.training.process_rank import Rank
@@ -31,6 +34,8 @@ END_S = 10.0  # how long to wait for a loader to exit after it has closed its pi
 ERROR_BYTES_MAX = 1 << 16
 # Replaying takes three times as long as encoding, and only one loader at a time encodes the next batches.
 LOADERS_MAX = 4
+# A thread prepares this many batches in a row, so that it also works while a step is using only one core.
+PREFETCH_BATCHES = 8
 
 
 class LoaderPool:
@@ -203,11 +208,34 @@ def open_batch_feed(
     `step` is the number of the next step. The cursor is moved past each batch before it is yielded. The iterator raises
     StorageError if a shard cannot be used.
     """
-    if loaders == 0:
+    if loaders > 0:
+        with LoaderPool(stream, builder, rank, step, loaders) as pool:
+            yield pool.batches()
+    elif stream.threads > 1:
+        # The other cores are training, so the thread's kernels do not start more threads.
+        with ThreadPoolExecutor(1, "prefetch", initializer=numba.set_num_threads, initargs=(1,)) as thread:
+            yield prefetched_batches(stream, builder, rank, step, thread)
+    else:
         yield in_process_batches(stream, builder, rank, step)
-        return
-    with LoaderPool(stream, builder, rank, step, loaders) as pool:
-        yield pool.batches()
+
+
+def prefetched_batches(
+    stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int, thread: Executor
+) -> Iterator[Batch]:
+    """Yield the batches of `in_process_batches`, while `thread` uses the builder to prepare the next ones."""
+    stream_ahead = replace(stream)
+    batches = in_process_batches(stream_ahead, builder, rank, step)
+
+    def prepare() -> list[tuple[Batch, StreamCursor]]:
+        return [(batch, stream_ahead.cursor) for batch in islice(batches, PREFETCH_BATCHES)]
+
+    pending = thread.submit(prepare)
+    while True:
+        ready = pending.result()
+        pending = thread.submit(prepare)
+        for batch, cursor in ready:
+            stream.cursor = cursor
+            yield batch
 
 
 def in_process_batches(stream: SampleStream, builder: BatchTensorBuilder, rank: Rank, step: int) -> Iterator[Batch]:

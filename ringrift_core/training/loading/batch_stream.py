@@ -8,7 +8,7 @@ resume a run.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from itertools import groupby
+from itertools import chain, groupby
 
 import numpy as np
 import numpy.typing as npt
@@ -19,6 +19,8 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
+from ringrift_core.selfplay.shard_io import Shard
+from ringrift_core.system.worker_threads import map_in_threads
 from ringrift_core.training.replay_window.window_builder import ReplayWindow, ShardReader, WindowShard
 
 IntArray = npt.NDArray[np.int64]
@@ -119,6 +121,7 @@ class SampleStream:
     seed: int
     root_share: float  # weight of the search's value in the value target; see `td_value_targets`
     cursor: StreamCursor = field(default_factory=StreamCursor)
+    threads: int = 1  # threads that may prepare batches; the batches do not depend on it
     blocks: int = field(init=False)  # number of blocks in one pass
     _segments: list[ShardGameRange] = field(init=False)
 
@@ -179,7 +182,13 @@ class SampleStream:
         """Load the training samples of some segments, in the order of the segments."""
         # Replay in order of shard, so that each shard is read only once. Then restore the order.
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
-        parts = self._replay_segments([segments[number] for number in order], validation=False)
+        sorted_segments = [segments[number] for number in order]
+        by_shard = [list(group) for _, group in groupby(sorted_segments, key=lambda segment: segment.shard.sha256)]
+
+        def replay(shard_segments: list[ShardGameRange]) -> list[TrainingSamples]:
+            return list(self._replay_segments(shard_segments, validation=False))
+
+        parts = chain.from_iterable(map_in_threads(replay, by_shard, self.threads))
         part_by_number = dict(zip(order, parts, strict=True))
         return concatenate_samples([part_by_number[number] for number in range(len(segments))])
 
@@ -195,9 +204,13 @@ class SampleStream:
             is_validation_game[list(entry.duplicates)] = not validation
 
             for segment in shard_segments:
-                samples = shard.samples(segment.first, segment.last)
-                indices = np.flatnonzero(is_validation_game[samples.row_of[:, 0]] == validation)
-                yield add_training_targets(samples, root_share).select(indices)
+                if validation:
+                    games = segment.first + np.flatnonzero(is_validation_game[segment.first : segment.last])
+                    yield replay_single_games(shard, games.tolist(), root_share)
+                else:
+                    samples = shard.samples(segment.first, segment.last)
+                    indices = np.flatnonzero(~is_validation_game[samples.row_of[:, 0]])
+                    yield add_training_targets(samples, root_share).select(indices)
 
     def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))
@@ -214,6 +227,12 @@ def split_into_segments(shard: WindowShard) -> list[ShardGameRange]:
     return [ShardGameRange(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
 
 
+def replay_single_games(shard: Shard, games: list[int], root_share: float) -> TrainingSamples:
+    """Return the samples of a few games of a shard, without replaying the games between them."""
+    ranges = [(game, game + 1) for game in games] or [(0, 0)]
+    return concatenate_samples([add_training_targets(shard.samples(*bounds), root_share) for bounds in ranges])
+
+
 def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples:
     """Add the training targets to a shard's samples. `root_share` is passed to `td_value_targets`."""
     return TrainingSamples(
@@ -225,7 +244,7 @@ def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples
         score=samples.score,
         finish=win_within_rounds_targets(samples),
         surprise=samples.surprise,
-        position=samples.states.astype(np.int64) @ hash_multipliers(samples.states.shape[1]),
+        position=np.einsum("sw,w->s", samples.states, hash_multipliers(samples.states.shape[1])),
     )
 
 
@@ -252,18 +271,22 @@ def td_value_targets(samples: Samples, root_share: float) -> Float32Array:
     np.put_along_axis(values, samples.agents, samples.root_value, axis=1)
     np.put_along_axis(winners, samples.agents, samples.win, axis=1)
 
-    # Walk backwards through all games at once, starting at the last sample of each.
+    # Arrange the root values' terms as [distance from the game's last sample, game, agent].
     game_of = samples.row_of[:, 0]
-    indices = np.flatnonzero(np.append(game_of[1:] != game_of[:-1], [True]))
-    next_targets = winners[indices]
-    while len(indices):
-        next_targets = root_share * values[indices] + (1 - root_share) * next_targets
-        values[indices] = next_targets
-        has_previous = (indices > 0) & (game_of[indices - 1] == game_of[indices])
-        indices = indices[has_previous] - 1
-        next_targets = next_targets[has_previous]
+    last_samples = np.flatnonzero(np.append(game_of[1:] != game_of[:-1], [True]))
+    indices = np.arange(len(samples))
+    games = np.searchsorted(last_samples, indices)
+    distances = last_samples[games] - indices
+    next_targets = winners[last_samples]
+    by_distance = np.zeros((distances.max() + 1, *next_targets.shape), np.float32)
+    by_distance[distances, games] = root_share * values
 
-    targets: Float32Array = np.take_along_axis(values, samples.agents, axis=1)
+    # Walk backwards through all games at once.
+    for distance in range(len(by_distance)):
+        next_targets = by_distance[distance] + (1 - root_share) * next_targets
+        by_distance[distance] = next_targets
+
+    targets: Float32Array = np.take_along_axis(by_distance[distances, games], samples.agents, axis=1)
     return targets
 
 

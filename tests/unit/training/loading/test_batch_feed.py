@@ -109,6 +109,20 @@ def test_loaders_go_on_from_a_cursor(data, cursor):
     assert_same(taken(streams[0], 0, 20), taken(streams[1], 2, 20))
 
 
+def test_threads_give_the_batches_and_cursors_of_one_thread(data):
+    stream = build_stream(data)
+    stream.threads = 3
+    assert_same(taken(build_stream(data), 0, 20), taken(stream, 0, 20))
+
+
+def test_a_shard_that_a_thread_cannot_read_ends_the_batches(data):
+    stream = build_stream(data)
+    stream.threads = 3
+    (data / stream.window.shards[-1].file_name).unlink()
+    with pytest.raises(StorageError, match="was not found"):
+        taken(stream, 0, 70)
+
+
 def test_a_run_that_stopped_at_the_end_of_its_only_block_goes_on(tmp_path):
     """The rest of the block is empty then, and the window is not too small."""
     shard(tmp_path)
