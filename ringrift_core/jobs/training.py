@@ -102,6 +102,7 @@ class TrainingSession:
         self._emit = emit
         self._key = ConfigKey.parse(spec.game)
         self._device = rank_device(spec)
+        self._cores = max(1, spec.threads // rank.local_rank.world_size)
         self._store = ShardReader(spec.data)
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
         self._net = self._build_initial_net()
@@ -117,10 +118,11 @@ class TrainingSession:
         self._stream = self._make_sample_stream(self._window)
         self._builder = BatchTensorBuilder(self._key, self._device, self._net.arch.version)
 
-        self._cores = max(1, spec.threads // rank.local_rank.world_size)
         tuned = self._tune_precision_threads()
         alone_on_cores = rank.world_size == 1 and self._device.type == "cpu"
-        self._threads = ThreadTuner(tuned.threads, self._cores if alone_on_cores else 1)
+        # Our fp32 kernels gain from every core, and the cached measurement may date from a time when cores were busy.
+        first_threads = self._cores if alone_on_cores and tuned.precision == "fp32" else tuned.threads
+        self._threads = ThreadTuner(first_threads, self._cores if alone_on_cores else 1)
         self.trainer = Trainer(
             self._net,
             settings,
@@ -387,7 +389,9 @@ class TrainingSession:
         return max(self._spec.rows_made, window.rows_total)
 
     def _make_sample_stream(self, window: ReplayWindow) -> SampleStream:
-        return SampleStream(self._store, window, self._spec.batch, self._spec.seed, self._spec.root_share)
+        spec = self._spec
+        threads = self._cores if self._device.type == "cpu" else 1
+        return SampleStream(self._store, window, spec.batch, spec.seed, spec.root_share, threads=threads)
 
     def _write_or_check_run_json(self) -> str:
         """Write `run.json` unless it exists, and return its digest.

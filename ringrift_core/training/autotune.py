@@ -34,9 +34,10 @@ from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 TIMED_SAMPLES_MIN = 16  # a timed step has at least this many samples
 TRY_S = 2.0  # how long another thread count is tried; also the first pause before a try
+SLOW_TRY_S = 0.25  # a try that is clearly slower ends after this time, so that it costs a short run little
 TRY_STEPS = 3  # least number of steps in a try, and between two tries
 TRY_GAIN = 1.1  # another number of threads is kept if it is faster by this factor
-PAUSE_MAX_S = 64.0  # the longest pause between two tries
+PAUSE_MAX_S = 32.0  # the longest pause between two tries
 # Target duration of a timed step on one thread. It determines the step's number of samples, up to a full batch.
 STEP_S = 0.2
 SETTINGS = TrainerSettings(steps=1 << 30)
@@ -101,11 +102,11 @@ class TrainingStepBenchmark:
 
 
 class ThreadTuner:
-    """Adjusts the number of threads of a run: starts with the measured one and tries others during training.
+    """Adjusts the number of threads of a run: starts with a given one and tries others during training.
 
     All threads wait for the slowest one after each part of a step, so one busy core slows all of them down. Cores may
-    be busy with something else when a run begins, or later. A try takes TRY_S; after each try without a gain the pause
-    before the next one doubles.
+    be busy with something else when a run begins, or later. A try takes up to TRY_S; after each try without a gain the
+    pause before the next one doubles.
     """
 
     def __init__(self, count: int, most: int) -> None:
@@ -133,7 +134,12 @@ class ThreadTuner:
         self._steps += 1
         elapsed_s = now - self._since
         is_trying = self._current != self._count
-        if elapsed_s < (TRY_S if is_trying else self._pause_s) or self._steps < TRY_STEPS:
+        if is_trying:
+            is_clearly_slower = TRY_GAIN * self._steps < self._speed * elapsed_s
+            period_s = SLOW_TRY_S if is_clearly_slower else TRY_S
+        else:
+            period_s = self._pause_s
+        if elapsed_s < period_s or self._steps < TRY_STEPS:
             return
 
         speed = self._steps / elapsed_s

@@ -140,6 +140,11 @@ def test_a_run_finds_the_fastest_number_of_threads_and_mostly_uses_it(monkeypatc
     assert machine.learn(ThreadTuner(begun, max(speeds)), 600.0) > 0.9
 
 
+def test_a_short_run_spends_little_time_on_trying_slower_numbers_of_threads(monkeypatch):
+    machine = Machine(monkeypatch, {1: 17.0, 2: 30.0, 4: 52.0})
+    assert machine.learn(ThreadTuner(4, 4), 15.0) > 0.94
+
+
 def test_a_run_follows_when_cores_become_busy_and_free_again(monkeypatch):
     machine = Machine(monkeypatch, {1: 8.0, 2: 11.0})
     threads = ThreadTuner(2, 2)
