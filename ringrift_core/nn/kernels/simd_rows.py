@@ -48,45 +48,6 @@ add_rectified_row = make_elementwise_op(
 
 
 @intrinsic  # type: ignore[untyped-decorator]
-def sum_embeddings(
-    _typing: Value, out: Value, shift: Value, table: Value, fields: Value, values: Value, stride: Value
-) -> Value:
-    """Set `out` to `shift` plus, for each field, the row of `table` for values[field * stride].
-
-    `table` and `fields` are those of `TrunkWeightArrays`. Adding rows of zeros is faster than branching around them.
-    """
-
-    def generate(context: Value, builder: Value, signature: Value, arguments: Value) -> Value:
-        out, shift, table, fields, values = (
-            context.make_array(signature.args[i])(context, builder, arguments[i]) for i in range(5)
-        )
-        field_count, field_width = cgutils.unpack_tuple(builder, fields.shape)
-        total = cgutils.alloca_once(builder, VECTOR)
-
-        def vector(array: Value, index: Value) -> Value:
-            return builder.bitcast(builder.gep(array.data, [index]), VECTOR.as_pointer())
-
-        def table_row(field: Value) -> Value:
-            limits = builder.gep(fields.data, [builder.mul(field, field_width)])
-            largest = builder.load(builder.gep(limits, [LONG(1)]))
-            byte = builder.load(builder.gep(values.data, [builder.mul(field, arguments[5])]))
-            value = builder.zext(byte, LONG)
-            clipped = builder.select(builder.icmp_signed("<", value, largest), value, largest)
-            return builder.add(builder.load(limits), clipped)
-
-        with cgutils.for_range_slice(builder, LONG(0), shift.nitems, LONG(LANES), LONG) as (first, _):
-            builder.store(builder.load(vector(shift, first), align=4), total)
-            with cgutils.for_range(builder, field_count) as field:
-                row_start = builder.mul(table_row(field.index), shift.nitems)
-                embedding = builder.load(vector(table, builder.add(row_start, first)), align=4)
-                builder.store(builder.fadd(builder.load(total), embedding), total)
-            builder.store(builder.load(total), vector(out, first), align=4)
-        return context.get_dummy_value()
-
-    return types.void(out, shift, table, fields, values, stride), generate
-
-
-@intrinsic  # type: ignore[untyped-decorator]
 def transpose_square(_typing: Value, out: Value, rows: Value, x: Value, columns: Value) -> Value:
     """Copy the first SIDE by SIDE numbers of x[row][column] to out[column][row]."""
 

@@ -4,14 +4,18 @@ from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import arrays
 from ringrift_core.nn.kernels.arrays import ZERO, FloatRows, Floats, Scratch, TrunkWeightArrays
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
-from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, maximise_row, sum_embeddings
+from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, maximise_row
 
 
 @kernel
 def embed_cell(trunk: TrunkWeightArrays, observation: Words, cell: int, shift: Floats, out: Floats) -> None:
     """Compute the first layer for one cell: the sum of `shift` and the embedding of each of its fields."""
     cells = len(trunk.first) - 1
-    sum_embeddings(out, shift, trunk.table, trunk.fields, observation[cell:], cells)
+    copy_row(out, shift)
+    for field in range(len(trunk.fields)):
+        value = min(observation[field * cells + cell], trunk.fields[field][1])
+        if value >= trunk.fields[field][2]:
+            add_row(out, trunk.table[trunk.fields[field][0] + value])
 
 
 @kernel
