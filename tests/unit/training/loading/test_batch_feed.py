@@ -9,7 +9,7 @@ import sys
 import termios
 import time
 from array import array
-from dataclasses import fields
+from dataclasses import fields, replace
 from itertools import islice
 from pathlib import Path
 
@@ -93,12 +93,12 @@ def assert_same(one: list[tuple[StreamCursor, Batch]], other: list[tuple[StreamC
                 assert torch.equal(first, second), it.name
 
 
-@pytest.mark.parametrize("loaders", [1, 2, 5])
-def test_any_number_of_loaders_gives_the_batches_of_one_process(data, loaders):
+@pytest.mark.parametrize(("loaders", "threads"), [(1, 1), (2, 1), (5, 1), (0, 3)])
+def test_any_number_of_loaders_gives_the_batches_of_one_process(data, loaders, threads):
     """Over more than two passes; five loaders are more than there are blocks."""
     own = taken(build_stream(data), 0, 70)
     assert own[-1][0].epoch == 2
-    assert_same(own, taken(build_stream(data), loaders, 70))
+    assert_same(own, taken(replace(build_stream(data), threads=threads), loaders, 70))
 
 
 @pytest.mark.parametrize("cursor", [StreamCursor(0, 1, 3), StreamCursor(1, 2, 0)])
@@ -107,20 +107,6 @@ def test_loaders_go_on_from_a_cursor(data, cursor):
     for stream in streams:
         stream.cursor = cursor
     assert_same(taken(streams[0], 0, 20), taken(streams[1], 2, 20))
-
-
-def test_threads_give_the_batches_and_cursors_of_one_thread(data):
-    stream = build_stream(data)
-    stream.threads = 3
-    assert_same(taken(build_stream(data), 0, 20), taken(stream, 0, 20))
-
-
-def test_a_shard_that_a_thread_cannot_read_ends_the_batches(data):
-    stream = build_stream(data)
-    stream.threads = 3
-    (data / stream.window.shards[-1].file_name).unlink()
-    with pytest.raises(StorageError, match="was not found"):
-        taken(stream, 0, 70)
 
 
 def test_a_run_that_stopped_at_the_end_of_its_only_block_goes_on(tmp_path):
@@ -168,6 +154,8 @@ def test_a_shard_that_vanished_is_named_in_one_line(data):
     (data / stream.window.shards[1].file_name).unlink()
     with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file_name} is part .* not found in .*run$"):
         taken(stream, 2, 70)
+    with pytest.raises(StorageError, match="was not found"):
+        taken(replace(stream, threads=3), 0, 70)
 
 
 @pytest.mark.parametrize(
