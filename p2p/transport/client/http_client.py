@@ -72,6 +72,8 @@ class _RelayingConnector(aiohttp.TCPConnector):
 
     def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         """Reuse the latest connection first. aiohttp uses them in turn, so spare ones would never expire."""
+        # Reading the rest of a buffered body would restart aiohttp's timer, which then fails the next request.
+        protocol.read_timeout = None
         super()._release(key, protocol, should_close=should_close)
         idle_connections = self._conns.get(key)
         if idle_connections and idle_connections[-1][0] is protocol:
