@@ -36,6 +36,7 @@ from managers.state.commands import Cancel, Enqueue
 from managers.state.records.jobs import QUEUED_MAX, Job, JobStatus
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.config.schema import Settings
+from ringrift_core.jobs.spec import PLAYOUT_CAP_SIMS_MIN
 
 SELFPLAY_PRIORITY = 50
 OUTDATED_JOBS = 4  # a job that was queued with an earlier net ends after this many time slices
@@ -209,7 +210,9 @@ class QueuePopulator:
         """Whether a job should end because new jobs use another number of simulations."""
         if task.sims == sims or task.model in NET_FREE_EVALUATORS:
             return False
-        is_shallow = self._settings.selfplay.sims == "auto" and not task.games and SHALLOW * task.sims <= sims
+        # The doubling that starts playout-cap randomisation also leaves less than a third of the samples.
+        makes_surplus = SHALLOW * task.sims <= sims or task.sims < PLAYOUT_CAP_SIMS_MIN <= sims
+        is_shallow = self._settings.selfplay.sims == "auto" and not task.games and makes_surplus
         return is_shallow or self._runtime_s(job, now) >= self._time_slice_s
 
     @property
