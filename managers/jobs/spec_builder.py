@@ -3,6 +3,7 @@
 from contextlib import suppress
 from typing import Literal
 
+from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.sync_strategy import needs_urgent_game_copies
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
@@ -19,6 +20,7 @@ from ringrift_core.play.recorded_game import KINDS
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
+YOUNG_SHARD_S = 8.0  # the same while the loop needs fast feedback
 SPOOL_S = 15.0  # interval between a job's writes to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # interval between the shards of a guest whose games must be copied within five seconds
 
@@ -89,7 +91,10 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
         state is not None and job.node is not None and needs_urgent_game_copies(settings.current, state, job.node)
     )
     if not is_guest:
-        return {"shard_seconds": SPOT_SHARD_S} if node.spot or is_urgent else {}
+        if node.spot or is_urgent:
+            return {"shard_seconds": SPOT_SHARD_S}
+        is_young = state is not None and needs_fast_feedback(state, settings.current, game)
+        return {"shard_seconds": YOUNG_SHARD_S} if is_young else {}
     if is_urgent:
         return {"spool": folder.spool(game), "shard_seconds": SPOT_SHARD_S, "pack_seconds": EPHEMERAL_PACK_S}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}

@@ -42,7 +42,7 @@ class SelfplaySettings(SettingsSection):
         ),
     )
     bootstrap_games: int = Field(
-        default=8000, ge=0, le=10_000_000, description="games to play per configuration before the first net is trained"
+        default=1500, ge=0, le=10_000_000, description="games to play per configuration before the first net is trained"
     )
     bootstrap_sims: int = Field(
         default=0, ge=0, le=100_000, description="simulations per decision before the first net; 0: no search"
@@ -114,7 +114,10 @@ class TrainingSettings(Hyperparameters, SettingsSection):
         default=1,
         ge=1,
         le=1024,
-        description="maximum number of concurrent training runs; unless it is set, it rises to one for every two GPUs",
+        description=(
+            "maximum number of concurrent training runs; unless it is set, it rises to one for every two GPUs, or "
+            "without GPUs for every four cores"
+        ),
     )
     machines: Annotated[int, Field(ge=1, le=MACHINES_MAX)] | Literal["auto"] = Field(
         default="auto",
@@ -153,7 +156,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
         ),
     )
     bootstrap_steps: int = Field(
-        default=2500, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
+        default=300, ge=0, le=10_000_000, description="steps in the first training run; 0: as many as the data allows"
     )
     steps: Annotated[Steps | Literal["auto"], AutoNumberAnnotation(300)] = Field(
         default="auto",
@@ -174,8 +177,8 @@ class TrainingSettings(Hyperparameters, SettingsSection):
         ge=1,
         le=256,
         description=(
-            "maximum threads per training run (fewer are used if that is faster); null: one, or one per idle "
-            "core in the first run"
+            "maximum threads per training run (fewer are used if that is faster); null: one, up to four in a "
+            "large cluster without GPUs, and one per idle core in the first run"
         ),
     )
     bootstrap_threads: int | None = Field(

@@ -86,6 +86,11 @@ ACCEPTED = {
     ),
     "library": (
         Accepted(
+            ("0.1.0", "0.2.0", "0.3.0", "0.4.0"),
+            "Tuning: a longer imitation of the heuristic gives no clearly stronger first net.",
+            {"settings: profile local": {"selfplay.bootstrap_games": 1500, "training.bootstrap_steps": 300}},
+        ),
+        Accepted(
             ("0.1.0",),
             "Later releases have other defaults, and the latest ones apply.",
             {
@@ -181,6 +186,8 @@ DELIBERATE = {
         "YAML numbers are decimal. Unknown names are errors in settings and hosts files without several old names.",
         "Nets grow by a rule. Nodes run no contests or rival jobs, and a job spec with `rival` cannot have `group`.",
         "Renting follows measured gains and ends without them. `elo_per_dollar` counts only Elo above free nets.",
+        "A loop from scratch starts at a higher learning rate, and trains for longer before its first gauntlet.",
+        "Without GPUs, a quarter of the cores train, in several threads or games.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
         "Without --game, `promote` uses the cluster's game; it asks for one if there are several and none is hex8_2p.",

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
 from managers.deciders.learning.pacing import FULL_TIME_SHARE, gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.learning.training_coordinator import gauntlet_options
+from managers.deciders.learning.young_loop import count_samples_until_first_test
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
 from managers.state.reason_messages import net_status_reason
@@ -57,16 +58,7 @@ class FeedbackLoopController:
             return Decision(waits=(pause,))
         if any(job.status is not JobStatus.QUEUED for job in gauntlets):
             return Decision()  # an earlier net is still being tested
-        share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
-        ratings = state.jobs.active_for_game(learner.game, "rating")
-        if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
-            reason = "the next gauntlet follows the rating of the champion"
-            return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
-        if (cooldown_s := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
-            reason = (
-                f"the next gauntlet starts in {cooldown_s:.0f} s, because gauntlets and ratings may use only "
-                f"{share:.0%} of the time"
-            )
+        if reason := self._explain_delay(state, learner, now):
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
 
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
@@ -81,6 +73,21 @@ class FeedbackLoopController:
             reason = net_status_reason(net)
         waits = (wait_condition(learner.game, "gauntlet", f"tested again: {reason}"),) if reason else ()
         return Decision((payload,), waits)
+
+    def _explain_delay(self, state: ClusterState, learner: Learner, now: float) -> str:
+        """Return why the time is better spent on learning than on a gauntlet, or "" if it is not."""
+        if samples := count_samples_until_first_test(state, self._settings, learner.game):
+            return f"the first gauntlet starts when the net has trained on {samples:,} more samples"
+        share = gauntlet_time_share(state, learner.game, self._settings.evaluation.time_share)
+        ratings = state.jobs.active_for_game(learner.game, "rating")
+        if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
+            return "the next gauntlet follows the rating of the champion"
+        if (cooldown_s := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
+            return (
+                f"the next gauntlet starts in {cooldown_s:.0f} s, because gauntlets and ratings may use only "
+                f"{share:.0%} of the time"
+            )
+        return ""
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:
         """Cancel gauntlets against a former champion, and queued gauntlets that a newer candidate supersedes."""

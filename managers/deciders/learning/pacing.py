@@ -13,6 +13,7 @@ from itertools import chain, takewhile
 from typing import NamedTuple
 
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
+from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
 from managers.deciders.scheduling.training_limits import (
@@ -27,7 +28,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import MACHINES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
-from ringrift_core.training.replay_window.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import RECENT_MIN, replay_window_size
 
 FIRST_CHAMPION_SHARE = 0.5  # minimum time share of gauntlets until there is a champion, for which everybody waits
 FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
@@ -36,6 +37,7 @@ PASSES = 2.0  # how often each new sample is drawn
 SLACK = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # shortest time between the starts of two runs
+YOUNG_NET_S = 15.0  # replaces NET_S and RUN_S while a loop needs fast feedback
 COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
 GROWTH_RUN_S = 240.0  # a run that grows a net is planned shorter than RUN_S, because its speed is only estimated
 BATCH_MIN = 256
@@ -108,7 +110,10 @@ class LearningLoopTuner:
 
     def _min_run_interval_s(self, state: ClusterState, game: str) -> float:
         """The shortest time between two runs, where the loop chooses their steps."""
-        return max(NET_S, min_new_net_interval_s(state, game)) if self.settings.training.steps == "auto" else 0.0
+        if self.settings.training.steps != "auto":
+            return 0.0
+        interval_s = YOUNG_NET_S if needs_fast_feedback(state, self.settings, game) else NET_S
+        return max(interval_s, min_new_net_interval_s(state, game))
 
     def choose_run_size(
         self, state: ClusterState, game: str, cost: float = 1.0, *, has_gpu: bool = True
@@ -136,6 +141,9 @@ class LearningLoopTuner:
         if cost > 1:
             samples_max *= GROWTH_RUN_S / RUN_S / cost
             samples = min(samples_max, max(samples, replay_window_size(learner.total_data.rows)))
+        elif speed is not None and needs_fast_feedback(state, self.settings, game):
+            # A backlog is skipped: a run that drew all of it would delay the next net, and widen its window.
+            samples = min(samples, max(RECENT_MIN, self._min_run_interval_s(state, game) * speed.samples_per_s))
 
         batch = training.batch_size
         if batch == "auto":
@@ -182,7 +190,9 @@ class LearningLoopTuner:
         unit_load = load / self._samples_per_sim(max(SIMS_MIN, min(recent_sims, default=sims)))
         unit_load = max(unit_load, self._current_run_load(state, game, speed))
         is_exact = recent_sims <= {sims} and all(other.cost_growth == 1 for other in competing.values())
-        while sims < SIMS_MAX and unit_load * self._samples_per_sim(sims) > LOAD_HIGH:
+        # Runs that follow each other faster than nodes report their counts cannot show an overload.
+        sims_max = sims if needs_fast_feedback(state, self.settings, game) else SIMS_MAX
+        while sims < sims_max and unit_load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
 
         # Going back also takes a low mean rate. Samples are counted in bursts, so the minute between two short runs

@@ -13,7 +13,10 @@ from managers.deciders.learning import growth
 from managers.deciders.learning.gpu_runs import cancel_or_warn_gpuless_runs
 from managers.deciders.learning.pacing import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
 from managers.deciders.learning.starting_net import bundled_net_wait
+from managers.deciders.learning.young_loop import learning_rate_boost
+from managers.deciders.scheduling.cpu_trainers import RUN_CORES_MAX, count_idle_cores, count_training_cores
 from managers.deciders.scheduling.training_limits import (
+    active_run_count,
     concurrent_runs_max,
     gpu_trainers,
     mark_silent_as_draining,
@@ -80,23 +83,20 @@ class TrainingCoordinator:
         )
 
     def _default_run_cores(self, state: ClusterState, game: str) -> int:
-        """The cores of a run when `training.threads` is not set: one, or all idle cores of a node for the first net.
+        """The cores of a run when `training.threads` is not set: its share of the cores that train, at least one.
 
         When the heuristic has played its games, and only one configuration is learned, selfplay pauses until there is a
         net. So its first run takes the cores that are idle meanwhile, those of the node that has the most.
         """
-        selfplay = self._settings.selfplay
+        settings = self._settings
+        selfplay = settings.selfplay
         learner = state.learner(game)
         is_bootstrapped = selfplay.bootstrap == "heuristic" and learner.untrained_data.games >= selfplay.bootstrap_games
-        if not is_bootstrapped or learner.current is not None or self._settings.active_games != (game,):
-            return 1
-
-        running = state.jobs.assigned_by_node()
-        idle_cores = [
-            member.cores - sum(job.cores for job in running.get(member.node, ()) if job.kind != "selfplay")
-            for member in state.members.values()
-        ]
-        return min(max([1, *idle_cores]), THREADS_MAX)
+        if is_bootstrapped and learner.current is None and settings.active_games == (game,):
+            wanted = THREADS_MAX
+        else:
+            wanted = min(RUN_CORES_MAX, count_training_cores(state) // active_run_count(state, settings))
+        return max(1, min(wanted, count_idle_cores(state, settings)))
 
     def training_task(
         self, state: ClusterState, game: str, grown: str | None = None, *, has_gpu: bool = True
@@ -134,6 +134,9 @@ class TrainingCoordinator:
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gauntlet_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, size, run, seed))
+        if task.net_version > 1:  # the boost is measured with Muon only
+            learning_rate = task.learning_rate * learning_rate_boost(learner, self._settings)
+            task = task.model_copy(update={"learning_rate": learning_rate})
 
         # Record the device that the length assumes, so that a run sized for a GPU is kept off CPUs (gpu_runs.py).
         is_paced = parent is not None and training.steps == "auto"

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
+from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
@@ -80,12 +81,14 @@ class GauntletSplitter:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
         running = state.jobs.assigned_by_node()
         too_old = find_too_old_nodes(job.task, self._node_schemas())
+        trainers = find_dedicated_trainers(state, self._settings)
         helpers = (
             member
             for member in state.members.values()
             if member.node != job.node
             and member.node not in unfit
             and member.node not in too_old
+            and member.node not in trainers
             and not self._trust.refusal_reason(member.origin, "part")
             and not _is_rental_on_other_games(member, job.game, running.get(member.node, ()))
             and self._has_spare_core(member, running.get(member.node, ()))

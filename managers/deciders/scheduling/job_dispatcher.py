@@ -25,6 +25,7 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, describe_retry, wait_condition
 from managers.deciders.learning.gpu_runs import nodes_without_gpu
 from managers.deciders.scheduling.child_jobs import rank_nodes_for_child_job
+from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner, gpus_used_for_batch
 from managers.deciders.scheduling.free_capacity import (
     NO_GPU,
@@ -377,6 +378,8 @@ class JobPlacer:
         """Return the best-ranked node that may run a job and has the capacity for it, or None."""
         barred_nodes = tuple(node for node in (parent_gauntlet_node(job, self._state), oom_node) if node is not None)
         barred_nodes += self._gpuless_nodes(job, now)
+        if job.kind == "part":
+            barred_nodes += tuple(sorted(find_dedicated_trainers(self._state, self._settings)))
 
         # Skip the search if a job with the same needs has found no node.
         # Each gauntlet excludes different nodes: the trainer of its candidate, and those that are too old for it.
@@ -395,7 +398,7 @@ class JobPlacer:
         return None
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
-        """Demote the nodes that would have to download the job's nets, or would train more slowly.
+        """Demote the nodes that would have to download the job's nets, or would make training slower.
 
         A node with a free GPU still comes before all nodes without one.
         """
@@ -406,7 +409,10 @@ class JobPlacer:
             busy_gpu_nodes = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
         busy_gpu_nodes |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         unproven = self._unproven_rentals(job)
-        if not (other_game_rentals or busy_gpu_nodes or unproven or len(set(rank_counts.values())) > 1):
+        trainers = set() if job.kind == "training" else find_dedicated_trainers(self._state, self._settings)
+        too_small = {node for node, free in self._free.items() if free.member.cores < job.cores}
+        is_demoting = other_game_rentals or busy_gpu_nodes or unproven or trainers or too_small
+        if not is_demoting and len(set(rank_counts.values())) <= 1:
             return ranked
 
         # Earlier entries of this sort key weigh more. Ties keep the selector's order.
@@ -420,6 +426,8 @@ class JobPlacer:
                 node in other_game_rentals,
                 -ranks,
                 -local_ranks,
+                node in too_small,
+                node in trainers,
             )
 
         return sorted(ranked, key=penalties)

@@ -5,6 +5,7 @@ from math import ceil
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.learning.traffic_budgets import affordable_helpers, min_new_net_interval_s
+from managers.deciders.scheduling.cpu_trainers import count_training_cores
 from managers.deciders.scheduling.job_resources import job_devices_max
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -46,7 +47,10 @@ def concurrent_runs_max(state: ClusterState, settings: Settings) -> int:
     if (limit := settings.training.concurrency_limit) is not None:
         return limit
     games = len(settings.active_games)
-    return 1 if games == 1 else max(1, min(games, sum(gpu_counts_per_trainer(state, settings)) // GPUS_PER_RUN))
+    if games == 1:
+        return 1
+    runs = count_training_cores(state) or sum(gpu_counts_per_trainer(state, settings)) // GPUS_PER_RUN
+    return max(1, min(games, runs))
 
 
 def diloco_machines_max(state: ClusterState, settings: Settings, devices: int = 1) -> int:

@@ -174,6 +174,8 @@ def _iter_milestones(
     ordinal = "next" if learner.has_learning_started else "first"
     pass_rate = pass_probability(learner)
     gauntlet_time = eta.typical_job_duration(game, "gauntlet")
+    if eta.guess is not None:
+        gauntlet_time = eta.guess.first_gauntlet_delay(game).followed_by(gauntlet_time)
     training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
     gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
     gauntlet = next((job for job in gauntlets if not is_dry_run_gauntlet(job.task)), None)

@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from operator import add
 from statistics import median
 
-from managers.deciders.learning.pacing import BATCH_MIN, RUN_OVERHEAD_S
+from managers.deciders.learning.pacing import BATCH_MIN, PASSES, RUN_OVERHEAD_S
+from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME
+from managers.deciders.learning.young_loop import count_samples_until_first_test
 from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -25,7 +27,7 @@ CELLS = 64  # the number of cells of the board on which the costs were measured
 
 # Each cost is a pair: the seconds on that board, and the power of the number of cells with which they grow.
 HEURISTIC_GAME = (0.025, 1.9)  # a selfplay game without a net
-NET_GAME = (0.4, 1.3)  # a selfplay game with a net
+NET_GAME = (0.2, 1.3)  # a selfplay game with a net
 GAUNTLET_GAME = (0.5, 1.3)  # a gauntlet game against a player without a net
 STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 
@@ -106,6 +108,16 @@ class FallbackDurationModel:
             forecast.likely * forecast.cost_per_game for forecast in map(MatchupLengthForecast.not_started, roles)
         )
         return self._with_uncertainty(weighted_games * scale_cost_to_board_size(game, GAUNTLET_GAME))
+
+    def first_gauntlet_delay(self, game: str) -> TimeEstimate:
+        """Estimate for how long a new net still plays and trains before it is tested."""
+        samples = count_samples_until_first_test(self.state, self.settings, game)
+        if not samples:
+            return NOW
+        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
+        selfplay_s = samples / PASSES / SAMPLES_PER_GAME * scale_cost_to_board_size(game, NET_GAME)
+        training_s = samples / BATCH_MIN * scale_cost_to_board_size(game, STEP)
+        return self._with_uncertainty((selfplay_s + training_s) * len(self.settings.active_games) / max(1, cores))
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""

@@ -3,6 +3,7 @@
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
+from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
 from managers.state.commands import AddNet, Cancel, Complete, Promote, QueueGauntlet, SuspendAutoRollbacks
 from managers.state.records.learners import NetStatus
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
@@ -126,8 +127,8 @@ def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: Stat
 
 
 def test_only_the_newest_candidate_is_judged_again(cluster: StateBuilder):
-    cluster.train_net(A)
-    cluster.train_net(B)
+    cluster.train_net(A, samples=FIRST_TEST_SAMPLES)
+    cluster.train_net(B, samples=FIRST_TEST_SAMPLES)
     assert decide(cluster) == ["judge b"]
 
 
@@ -163,7 +164,7 @@ def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluste
 
 
 def test_another_gauntlet_has_another_seed(cluster: StateBuilder):
-    cluster.train_net(A)
+    cluster.train_net(A, samples=FIRST_TEST_SAMPLES)
     seeds = set()
     for reason in ("x", "y"):
         decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)

@@ -54,7 +54,7 @@ class LearningState(StateBuilder):
 @pytest.fixture
 def cluster() -> LearningState:
     made = LearningState()
-    made.join()
+    made.join(cores=2)
     return made
 
 

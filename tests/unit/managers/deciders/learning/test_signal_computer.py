@@ -42,9 +42,9 @@ def cluster() -> StateBuilder:
 def test_of_nothing_nothing_is_known(cluster: StateBuilder):
     found = signals(cluster)
     assert (found.elo, found.elo_margin, found.elo_per_h, found.freshness_h) == (None, None, 0.0, None)
-    assert (found.new_games, found.games_wanted, found.rows_per_new_row, found.stuck) == (0, 8000, 0.0, 0)
+    assert (found.new_games, found.games_wanted, found.rows_per_new_row, found.stuck) == (0, 1500, 0.0, 0)
     assert (found.regression, found.urgency, found.should_train) == (False, TrainingUrgency.NONE, False)
-    assert found.reason == "0 of 8000 new games"
+    assert found.reason == "0 of 1500 new games"
 
 
 def test_freshness_is_the_age_of_the_newest_games_and_never_negative(cluster: StateBuilder):

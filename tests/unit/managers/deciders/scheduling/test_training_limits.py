@@ -55,7 +55,8 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
 @pytest.mark.parametrize(
     ("prefix", "gpus", "training_settings", "runs"),
     [
-        ("own.10", [0] * 30, {}, 1),
+        ("own.10", [0], {}, 1),
+        ("own.10", [0] * 5, {}, 5),  # each has four cores
         ("own.10", [1] * 3, {}, 1),
         ("own.10", [8], {}, 4),
         ("guest.10", [1] * 10, {}, 5),

@@ -1,0 +1,66 @@
+"""A net that learns from scratch starts at a higher learning rate, and is not tested at once."""
+
+import pytest
+
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
+from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, predict_milestones
+from managers.report.learning.durations import FallbackDurationModel
+from ringrift_core.config.loading import load_settings
+from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
+from tests.support.builders.settings import build_settings
+
+
+def cluster_with_net(samples, *, is_imported=False):
+    cluster = StateBuilder("a")
+    cluster.join(cores=1)
+    if is_imported:
+        cluster.force_promote(B)
+    cluster.count_games(100_000)
+    cluster.train_net(A, samples=samples)
+    cluster.count_games(101_000)
+    return cluster
+
+
+def next_rate(cluster, settings):
+    return TrainingCoordinator(settings).training_task(cluster.state, GAME).learning_rate
+
+
+@pytest.mark.parametrize(("samples", "rate"), [(80_000, 0.005), (1_500_000, 0.002), (4_000_000, 0.001)])
+def test_the_default_learning_rate_falls_as_a_new_net_learns(samples, rate):
+    assert next_rate(cluster_with_net(samples), load_settings(environment={}).settings) == pytest.approx(rate)
+
+
+@pytest.mark.parametrize("training", [{"learning_rate": 0.002}, {"steps": 10}, {"size": "micro"}, {"net_version": 1}])
+def test_the_rate_is_not_raised_for_settings_that_a_user_has_chosen(training):
+    assert next_rate(cluster_with_net(80_000), build_settings(training=training)) == 0.001
+
+
+def test_the_rate_is_not_raised_for_a_descendant_of_an_imported_net():
+    assert next_rate(cluster_with_net(80_000, is_imported=True), build_settings()) == 0.001
+
+
+@pytest.mark.parametrize(
+    ("samples", "sections", "is_tested"),
+    [
+        (80_000, {}, False),
+        (FIRST_TEST_SAMPLES, {}, True),
+        (80_000, {"training": {"bootstrap_steps": 300}}, True),
+        (80_000, {"evaluation": {"time_share": 1}}, True),
+    ],
+)
+def test_the_first_gauntlet_waits_until_the_net_is_likely_to_pass(samples, sections, is_tested):
+    cluster = cluster_with_net(samples)
+    decision = FeedbackLoopController(build_settings(**sections)).decide(cluster.state, cluster.now)
+    assert bool(decision.commands) == is_tested
+    assert any("420,000 more samples" in wait.message for wait in decision.waits) != is_tested
+
+
+def test_the_predicted_verdict_includes_that_wait():
+    def verdict_in_s(samples):
+        cluster = cluster_with_net(samples)
+        eta = EtaEstimator(cluster.state, cluster.now, guess=FallbackDurationModel(cluster.state, build_settings()))
+        return predict_milestones(eta, GAME, 0, SelfplayRate())[-1].in_s
+
+    assert verdict_in_s(80_000) > verdict_in_s(400_000) > verdict_in_s(FIRST_TEST_SAMPLES)
