@@ -16,12 +16,12 @@ PORTABLE = {
     "errno": """EACCES EADDRINUSE EADDRNOTAVAIL EAGAIN EDQUOT EEXIST EINVAL EIO ENOENT ENOMEM ENOPROTOOPT ENOSPC ENOSYS
         ENOTDIR ENOTSUP ENOTTY EOPNOTSUPP EPERM EROFS""",
     "fcntl": "LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock",
-    "mmap": "ACCESS_READ mmap",
+    "mmap": "ACCESS_READ MAP_PRIVATE mmap",
     "os": """O_APPEND O_CLOEXEC O_CREAT O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_WRONLY R_OK WNOHANG W_OK X_OK _exit access
         close cpu_count devnull dup dup2 environ fdopen fsencode fstat fsync ftruncate getpgid getpgrp getpid getppid
         getsid getuid kill killpg link listdir nice open path pathsep pipe pread pwrite read replace scandir statvfs
         strerror symlink utime wait4 waitpid waitstatus_to_exitcode write stat ST_RDONLY
-        EX_TEMPFAIL stat_result walk""",
+        EX_TEMPFAIL stat_result walk fork setpgid""",
     "resource": "RLIMIT_NOFILE RLIM_INFINITY RUSAGE_CHILDREN RUSAGE_SELF getrlimit getrusage setrlimit",
     "select": "select",
     "selectors": "DefaultSelector EVENT_READ",
@@ -30,7 +30,7 @@ PORTABLE = {
     "socket": """AF_INET AF_INET6 AF_UNIX AI_PASSIVE IPPROTO_TCP MSG_PEEK SHUT_RDWR SHUT_WR SOCK_DGRAM SOCK_STREAM
         SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_MAXSEG create_connection create_server getaddrinfo gethostname
         AF_UNSPEC AI_NUMERICHOST AI_NUMERICSERV EAI_AGAIN AddressFamily gaierror
-        inet_ntop recv_fds send_fds socket socketpair""",
+        inet_ntop recv_fds send_fds socket socketpair SOCK_SEQPACKET""",
     "termios": "",
     "time": "CLOCK_MONOTONIC clock_gettime monotonic perf_counter process_time sleep time",
 }
