@@ -10,7 +10,7 @@ from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.soak.measurements.simulated_gpu_node import NAME, busy_share
 from tests.support.system.waiting import until
 
-NO_TRAINING = {"training.trigger_threshold_games": 1_000_000}
+NO_TRAINING = {"training.trigger_threshold_games": 1_000_000, "training.distilled_size": None}
 SAMPLE_S = 0.25  # simulated
 SAMPLES = 240  # processes start four at a time, and their batches grow at first
 CORES = 16  # as on a rented machine
