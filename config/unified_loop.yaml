@@ -8,7 +8,7 @@ configurations:
     num_players: [2]
 
 training:
-  trigger_threshold_games: 600
+  trigger_threshold_games: 300
   min_interval_seconds: 0
   batch_size: auto
   ema_decay: 0.999

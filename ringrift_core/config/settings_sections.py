@@ -97,7 +97,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     """When a candidate is trained, and how."""
 
     trigger_threshold_games: int = Field(
-        default=600, ge=1, le=100_000_000, description="new games needed before the next training run"
+        default=300, ge=1, le=100_000_000, description="new games needed before the next training run"
     )
     trigger_threshold_samples: int | None = Field(
         default=None,

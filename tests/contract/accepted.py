@@ -91,12 +91,16 @@ ACCEPTED = {
             {"settings: profile local": {"selfplay.bootstrap_games": 1500, "training.bootstrap_steps": 300}},
         ),
         Accepted(
+            ("0.1.0", "0.2.0", "0.3.0", "0.4.0"),
+            "Tuning: a young net learns faster from shorter and more frequent runs.",
+            {"settings: profile local": {"training.trigger_threshold_games": 300}},
+        ),
+        Accepted(
             ("0.1.0",),
             "Later releases have other defaults, and the latest ones apply.",
             {
                 "settings: profile local": {
                     "selfplay.bootstrap_sims": 0,
-                    "training.trigger_threshold_games": 600,
                     "training.size": "auto",
                     "training.root_share": 0.05,
                     "training.precision": "auto",

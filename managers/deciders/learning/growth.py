@@ -20,6 +20,7 @@ from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 
 FIRST_SIZE = "nano"
+CPU_FIRST_SIZE = "2x32"  # it makes and learns more samples per second, which at first matters more than capacity
 # A net grows to each of these sizes after this many samples at its previous size.
 SAMPLES_TO_REACH = {
     "nano": 2_000_000,
@@ -36,6 +37,16 @@ SERVE_MULTIPLICATIONS_PER_S = 1e10  # one busy core that searches one game in fp
 SERVE_SIMS_MIN = 48  # the web game's top difficulty must have time for this many simulations
 SAMPLE_OVERHEAD = 0.5  # encoding, losses and optimiser, in costs of the first size; measured on a CPU
 RETRY_S = 3600.0  # pause after a failed attempt to grow, since the larger net may not fit in memory
+
+
+def choose_first_size(state: ClusterState, settings: Settings, *, has_gpu: bool) -> str:
+    """Return the size of a net that starts from random weights."""
+    training = settings.training
+    if training.size != "auto":
+        return training.size
+    is_paced_on_cpu = training.steps == "auto" and not has_gpu
+    allows_custom_sizes = state.schema_version >= 2
+    return CPU_FIRST_SIZE if is_paced_on_cpu and allows_custom_sizes else FIRST_SIZE
 
 
 def choose_larger_size(state: ClusterState, game: str, settings: Settings, *, has_gpu: bool = True) -> str | None:

@@ -13,7 +13,7 @@ from itertools import chain, takewhile
 from typing import NamedTuple
 
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
-from managers.deciders.learning.young_loop import needs_fast_feedback
+from managers.deciders.learning.young_loop import is_young, needs_fast_feedback
 from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
 from managers.deciders.scheduling.training_limits import (
@@ -121,8 +121,8 @@ class LearningLoopTuner:
         """Choose the steps and the batch size for the next run of a configuration that already has a net.
 
         `cost` is the time of a step relative to earlier runs. It exceeds 1 when the net grows. Such a run learns from
-        the whole window, as far as GROWTH_RUN_S allows. If `has_gpu` is false, a speed that was measured on a GPU is
-        replaced by an estimate for CPUs.
+        the whole window, as far as GROWTH_RUN_S allows, except in a young loop on CPUs. If `has_gpu` is false, a speed
+        that was measured on a GPU is replaced by an estimate for CPUs.
         """
         training = self.settings.training
         learner = state.learner(game)
@@ -140,8 +140,10 @@ class LearningLoopTuner:
         samples = min(samples_max, min(PASSES, SLACK * training.passes) * learner.untrained_data.rows)
         if cost > 1:
             samples_max *= GROWTH_RUN_S / RUN_S / cost
-            samples = min(samples_max, max(samples, replay_window_size(learner.total_data.rows)))
-        elif speed is not None and needs_fast_feedback(state, self.settings, game):
+            if has_gpu or not is_young(learner):
+                samples = max(samples, replay_window_size(learner.total_data.rows))
+            samples = min(samples_max, samples)
+        if speed is not None and needs_fast_feedback(state, self.settings, game):
             # A backlog is skipped: a run that drew all of it would delay the next net, and widen its window.
             samples = min(samples, max(RECENT_MIN, self._min_run_interval_s(state, game) * speed.samples_per_s))
 

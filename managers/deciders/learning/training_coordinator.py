@@ -115,8 +115,7 @@ class TrainingCoordinator:
 
         # Choose the size of the net and the length of the run.
         if parent is None:
-            first_size = growth.FIRST_SIZE if training.size == "auto" else training.size
-            size: str | None = grown or first_size
+            size: str | None = grown or growth.choose_first_size(state, self._settings, has_gpu=has_gpu)
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:

@@ -8,10 +8,15 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
 
-YOUNG_SAMPLES = 5_000_000  # a loop needs fast feedback until selfplay has made this many samples
+YOUNG_SAMPLES = 5_000_000  # a loop is young until selfplay has made this many samples
 RATE_BOOST_MAX = 5.0
 RATE_BOOST_SAMPLES = 3_000_000  # the boost has fallen to 1 when a net has trained on this many samples
 FIRST_TEST_SAMPLES = 500_000  # a new net trains on this many samples before its first gauntlet
+
+
+def is_young(learner: Learner) -> bool:
+    """Whether most of the replay window still comes from much weaker nets."""
+    return learner.total_data.rows < YOUNG_SAMPLES
 
 
 def needs_fast_feedback(state: ClusterState, settings: Settings, game: str) -> bool:
@@ -19,9 +24,8 @@ def needs_fast_feedback(state: ClusterState, settings: Settings, game: str) -> b
 
     They replace its whole replay window within a minute or two. GPUs leave this phase too soon for it to matter.
     """
-    is_young = state.learner(game).total_data.rows < YOUNG_SAMPLES
     has_many_cores = count_training_cores(state) >= len(settings.active_games)
-    return settings.training.steps == "auto" and is_young and has_many_cores
+    return settings.training.steps == "auto" and is_young(state.learner(game)) and has_many_cores
 
 
 def learning_rate_boost(learner: Learner, settings: Settings) -> float:

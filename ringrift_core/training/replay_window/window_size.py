@@ -6,7 +6,7 @@ WINDOW_MIN = 250_000
 WINDOW_EXPONENT = 0.65
 WINDOW_SCALE = 0.4
 
-RECENT_MIN = 100_000
+RECENT_MIN = 50_000
 RECENT_SHARE = 0.1  # share of all samples that is recent; from 48 million on, the whole window is smaller
 
 

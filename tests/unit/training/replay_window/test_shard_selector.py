@@ -64,7 +64,7 @@ def choice_of(rows_made, steps):
     )
 
 
-@pytest.mark.parametrize(("count", "steps", "newest"), [(5, 300, 5), (60, 300, 10), (60, 800, 20), (300, 300, 30)])
+@pytest.mark.parametrize(("count", "steps", "newest"), [(3, 100, 3), (30, 100, 5), (60, 800, 20), (300, 300, 30)])
 def test_a_run_of_a_young_loop_reads_only_the_newest_rows(count, steps, newest):
     shards = offered(count)
     assert chosen(choice_of(count * ROWS, steps), shards) == shards[::-1][:newest]

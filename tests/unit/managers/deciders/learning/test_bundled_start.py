@@ -111,19 +111,19 @@ def test_only_a_measurably_weaker_champion_is_replaced(wins, overrides, is_repla
 
 def test_neither_the_run_nor_the_samples_of_a_replaced_champion_are_used():
     cluster = with_champion()
-    cluster.count_games(9000, rows=500_000)
+    cluster.count_games(9000, rows=400_000)
     old_run = cluster.enqueue_training()
     adopt_bundled_net(cluster)
     assert cluster.job(old_run).status is JobStatus.CANCELLED
 
     cluster.advance(3600)
-    cluster.count_games(10_000, rows=599_999)
+    cluster.count_games(10_000, rows=449_999)
     assert due_run(cluster) is None
-    cluster.count_games(10_001, rows=600_000)
+    cluster.count_games(10_001, rows=450_000)
     run = due_run(cluster)
     assert run.parent == BUNDLED
-    assert run.learning_rate == pytest.approx(0.0004)
-    assert ShardSelector(run.rows_made, run.steps * run.batch, run.seed, recent_window=True).window_samples == 100_000
+    assert run.learning_rate == pytest.approx(0.0002)
+    assert ShardSelector(run.rows_made, run.steps * run.batch, run.seed, recent_window=True).window_samples == 50_000
 
 
 @pytest.mark.parametrize("games", [100, 2000])
