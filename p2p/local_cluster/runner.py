@@ -113,6 +113,8 @@ class LocalCluster:
         self._all_failed = asyncio.Event()
         self._has_started = False
         self._rating_wait: RatingWait | None = None  # begins when every node has the champions
+        # The latest snapshot in which they all have them. A later one omits any node that has just missed a poll.
+        self._installed_snapshot: LocalClusterSnapshot | None = None
         self._outcomes = ActivityLineDeduplicator()
         self._given_up: set[str] = set()
         self._supervisor: Supervisor | None = None
@@ -129,10 +131,11 @@ class LocalCluster:
             await self._wait_for_any_event(stop.requested, self._reached, self._all_failed, minutes=self._spec.minutes)
             if self._rating_wait is not None:  # the champions are installed, which counts even without a rating
                 self._reached.set()
+            snapshot = self._installed_snapshot or self.build_snapshot()
             if self._spec.stays and self._reached.is_set() and not stop.requested.is_set():
-                self._announce_champions()
+                self._announce_champions(snapshot)
                 await self._wait_for_any_event(stop.requested, self._all_failed)
-            snapshot = self.build_snapshot()
+                snapshot = self.build_snapshot()
             reached = self._reached.is_set()
             if not stop.requested.is_set():
                 self._display.show_message(self._describe_stop_reason(snapshot))
@@ -220,13 +223,13 @@ class LocalCluster:
         status = snapshot.leader_status
         if status is None or any(describe_missing_champions(snapshot)):
             return
+        self._installed_snapshot = snapshot
         if self._rating_wait is None:
             self._rating_wait = RatingWait(status)
         if self._rating_wait.is_over(status):
             self._reached.set()
 
-    def _announce_champions(self) -> None:
-        snapshot = self.build_snapshot()
+    def _announce_champions(self, snapshot: LocalClusterSnapshot) -> None:
         if (status := snapshot.leader_status) is not None:
             for line in describe_champions(status):
                 self._display.show_message(line)

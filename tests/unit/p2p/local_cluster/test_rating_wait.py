@@ -10,7 +10,7 @@ import pytest
 from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.report.status_records import NetInstallStatus
 from managers.runtime.service import Service
-from p2p.cli.node_commands.up import format_final_summary
+from p2p.cli.node_commands.up import format_final_summary, list_champion_files
 from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterSpec
 from p2p.local_cluster.status_snapshot import describe_missing_champions
@@ -22,8 +22,9 @@ from tests.support.builders.cluster_state import GAME, A, add_net_command, singl
 from tests.support.system.virtual_time import run_virtual
 
 
+@pytest.mark.parametrize("misses_last_poll", [False, True])
 @pytest.mark.parametrize("is_rated", [True, False])
-def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated):
+def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated, misses_last_poll):
     cluster = single_node()
     cluster.add_champion(A)
     installed = {A: NetInstallStatus(nodes=("node-1",), missing=())}
@@ -34,6 +35,8 @@ def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated):
 
         def _build_node_snapshot(self, plan, service):
             status = build_status(cluster).model_copy(update={"model_distribution": installed})
+            if misses_last_poll and self._reached.is_set():
+                status = None
             return replace(super()._build_node_snapshot(plan, service), status=status)
 
     async def body() -> None:
@@ -48,6 +51,7 @@ def test_up_succeeds_with_the_rating_or_at_its_time_limit(tmp_path, is_rated):
         assert task.done() is is_rated
         result = await task
         assert (result.code, result.reached) == (0, True)
+        assert list(list_champion_files(spec, result)) == [GAME]
         assert result.view.bundled_results == ({GAME: RESULT} if is_rated else {})
         assert (RESULT.summary if is_rated else "is waiting to be rated") in format_final_summary(result, 1, {})[-1]
 
