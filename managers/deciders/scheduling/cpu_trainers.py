@@ -34,7 +34,7 @@ def count_idle_cores(state: ClusterState, settings: Settings) -> int:
 
 
 def find_dedicated_trainers(state: ClusterState, settings: Settings) -> set[str]:
-    """Find the nodes that matches should avoid, because they train a game and its runs need all their cores."""
+    """Find the nodes that runs prefer and matches avoid: they train a game, and its runs need all their cores."""
     games = settings.active_games
     runs_wait_for_gauntlets = settings.evaluation.time_share >= 1
     run_cores = min(RUN_CORES_MAX, count_training_cores(state) // max(1, len(games)))

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
+from managers.deciders.learning.pacing import FULL_TIME_SHARE
+from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
 from managers.deciders.scheduling.release_requirements import GetNodeSchemas, find_too_old_nodes
@@ -61,7 +63,7 @@ class GauntletSplitter:
         cancellations = tuple(_cancel_unneeded_parts(job, parts, ahead))
         cancelled_ids = {payload.job for payload in cancellations}
         parts_max = self._parts_max(state, job, unfit)
-        if not ahead or not parts_max:
+        if not ahead or not parts_max or self._prefers_selfplay(state, task):
             return Decision(cancellations)
         pause = backoff_condition(state, job.game, "part", now, self._settings.safety.max_consecutive_failures)
         if pause is not None:
@@ -76,6 +78,14 @@ class GauntletSplitter:
         )
         enqueues = (Enqueue(task=part_task, priority=job.priority, attempts_max=1) for part_task in tasks)
         return Decision((*cancellations, *enqueues))
+
+    def _prefers_selfplay(self, state: ClusterState, task: GauntletTask) -> bool:
+        """Whether the other nodes should keep playing for a young loop, because nothing waits for the verdict.
+
+        A young net wins most matchups in their first chunk, so the parts that follow it would be discarded.
+        """
+        is_awaited = task.form.asked or task.form.dry_run or self._settings.evaluation.time_share >= FULL_TIME_SHARE
+        return not is_awaited and needs_fast_feedback(state, self._settings, task.game)
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""

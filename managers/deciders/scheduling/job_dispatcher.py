@@ -409,7 +409,7 @@ class JobPlacer:
             busy_gpu_nodes = {node for node in with_gpu if not self._free[node].has_gpu_without_training}
         busy_gpu_nodes |= {node for node in with_gpu if 0 < self._free[node].member.gpus <= self._free[node].trials}
         unproven = self._unproven_rentals(job)
-        trainers = set() if job.kind == "training" else find_dedicated_trainers(self._state, self._settings)
+        trainers = find_dedicated_trainers(self._state, self._settings)
         too_small = {node for node, free in self._free.items() if free.member.cores < job.cores}
         is_demoting = other_game_rentals or busy_gpu_nodes or unproven or trainers or too_small
         if not is_demoting and len(set(rank_counts.values())) <= 1:
@@ -427,7 +427,7 @@ class JobPlacer:
                 -ranks,
                 -local_ranks,
                 node in too_small,
-                node in trainers,
+                node not in trainers if job.kind == "training" else node in trainers,
             )
 
         return sorted(ranked, key=penalties)

@@ -36,8 +36,8 @@ def queue_run(cluster, settings=SETTINGS):
     return cluster.do(TrainingCoordinator(settings).dispatch_training_job(cluster.state, GAME)).job
 
 
-def dispatch(cluster):
-    cluster.apply_decision(Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS)).decide(cluster.state, cluster.now))
+def dispatch(cluster, settings=SETTINGS):
+    cluster.apply_decision(Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now))
 
 
 @pytest.mark.parametrize(
@@ -77,14 +77,30 @@ def test_a_match_avoids_the_trainer_once_it_has_enough_players_to_stay_busy(node
     assert cluster.job(canary).node == expected
 
 
-def test_the_trainer_plays_no_part_of_a_gauntlet():
+@pytest.mark.parametrize(("nodes", "expected"), [(3, "n1"), (4, "n0")])
+def test_runs_stay_on_a_busy_trainer_although_another_node_has_played_more_games(nodes, expected):
+    cluster = trained_cluster([1] * nodes)
+    cluster.node = "n1"
+    cluster.count_games(50_000)
+    run = queue_run(cluster)
+    dispatch(cluster)
+    assert cluster.job(run).node == expected
+
+
+@pytest.mark.parametrize(
+    ("samples", "time_share", "helpers"),
+    [(YOUNG_SAMPLES, 0.25, ["n2", "n3"]), (10**6, 0.25, []), (10**6, 1, ["n0", "n2", "n3"])],
+)
+def test_a_gauntlet_takes_neither_the_trainer_nor_a_young_loops_players_unless_runs_wait(samples, time_share, helpers):
+    settings = build_settings(GAME, evaluation={"time_share": time_share})
     cluster = trained_cluster([1] * 4)
+    cluster.count_games(30_000, samples)
     gauntlet = cluster.add_candidate(B)
     cluster.start_job(gauntlet, "n1")
-    splitter = GauntletSplitter(SETTINGS, SelfplayScheduler(SETTINGS))
+    splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
     parts = cluster.apply_decision(splitter.decide(cluster.state, cluster.now, {gauntlet: ahead(25, 57, 89)}, {}))
-    dispatch(cluster)
-    assert [cluster.job(part.id).node for part in parts] == ["n2", "n3"]
+    dispatch(cluster, settings)
+    assert [cluster.job(part.id).node for part in parts] == helpers
 
 
 def test_no_node_is_kept_for_a_run_that_waits_for_the_gauntlet():
