@@ -140,7 +140,7 @@ class TrainingSettings(Hyperparameters, SettingsSection):
     size: NetSize | Literal["auto"] = Field(
         default="auto",
         description=(
-            "net size to grow to; auto: start with nano, and grow after enough samples or when a size has levelled "
+            "net size to grow to; auto: start small, and grow after enough samples or when a size has levelled "
             "off, up to the largest size that `serve` can search in time"
         ),
     )

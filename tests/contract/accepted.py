@@ -191,6 +191,7 @@ DELIBERATE = {
         "Nets grow by a rule. Nodes run no contests or rival jobs, and a job spec with `rival` cannot have `group`.",
         "Renting follows measured gains and ends without them. `elo_per_dollar` counts only Elo above free nets.",
         "A loop from scratch starts at a higher learning rate, and trains for longer before its first gauntlet.",
+        "Tuning: without GPUs, the first net is 2x32. The smallest recent window has 50,000 samples.",
         "Without GPUs, a quarter of the cores train, in several threads or games.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",

@@ -1,10 +1,10 @@
-"""A net that learns from scratch starts at a higher learning rate, and is not tested at once."""
+"""A net that learns from scratch starts small and at a higher learning rate, and is not tested at once."""
 
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
+from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES, YOUNG_SAMPLES
 from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, predict_milestones
 from managers.report.learning.durations import FallbackDurationModel
 from ringrift_core.config.loading import load_settings
@@ -64,3 +64,35 @@ def test_the_predicted_verdict_includes_that_wait():
         return predict_milestones(eta, GAME, 0, SelfplayRate())[-1].in_s
 
     assert verdict_in_s(80_000) > verdict_in_s(400_000) > verdict_in_s(FIRST_TEST_SAMPLES)
+
+
+@pytest.mark.parametrize(
+    ("gpus", "schema", "training", "size"),
+    [
+        (0, 2, {}, "2x32"),
+        (1, 2, {}, "nano"),
+        (0, 1, {}, "nano"),
+        (0, 2, {"steps": 10}, "nano"),
+        (0, 2, {"size": "micro"}, "micro"),
+    ],
+)
+def test_only_a_paced_loop_on_cpus_starts_below_nano(gpus, schema, training, size):
+    cluster = StateBuilder("a", schema=schema)
+    cluster.join(cores=1, gpus=gpus)
+    cluster.count_games(10_000)
+    assert TrainingCoordinator(build_settings(training=training)).training_task(cluster.state, GAME).size == size
+
+
+@pytest.mark.parametrize(
+    ("gpus", "samples", "is_longer"), [(0, 10**6, False), (1, 10**6, True), (0, YOUNG_SAMPLES, True)]
+)
+def test_a_young_net_on_cpus_grows_without_training_on_the_games_of_weaker_nets(gpus, samples, is_longer):
+    cluster = StateBuilder("a")
+    cluster.join(cores=1, gpus=gpus)
+    cluster.count_games(10_000, samples)
+    cluster.train_net(A, gate=None, took_s=1)
+    cluster.count_games(10_010, samples + 600)
+    coordinator = TrainingCoordinator(build_settings())
+    usual_run = coordinator.training_task(cluster.state, GAME)
+    growth_run = coordinator.training_task(cluster.state, GAME, "micro")
+    assert (growth_run.steps > usual_run.steps) == is_longer
