@@ -44,7 +44,9 @@ def choose_first_size(state: ClusterState, settings: Settings, *, has_gpu: bool)
     training = settings.training
     if training.size != "auto":
         return training.size
-    is_paced_on_cpu = training.steps == "auto" and not has_gpu
+    # The owner's CPUs often train the first net while rented GPUs are still starting.
+    expects_gpu = has_gpu or state.last_rental_at is not None
+    is_paced_on_cpu = training.steps == "auto" and not expects_gpu
     allows_custom_sizes = state.schema_version >= 2
     return CPU_FIRST_SIZE if is_paced_on_cpu and allows_custom_sizes else FIRST_SIZE
 

@@ -83,6 +83,14 @@ def test_only_a_paced_loop_on_cpus_starts_below_nano(gpus, schema, training, siz
     assert TrainingCoordinator(build_settings(training=training)).training_task(cluster.state, GAME).size == size
 
 
+def test_the_first_net_suits_the_gpus_that_are_on_order():
+    cluster = StateBuilder("a")
+    cluster.join(cores=1)
+    cluster.count_games(10_000)
+    state = cluster.state.model_copy(update={"last_rental_at": cluster.now})
+    assert TrainingCoordinator(build_settings()).training_task(state, GAME).size == "nano"
+
+
 @pytest.mark.parametrize(
     ("gpus", "samples", "is_longer"), [(0, 10**6, False), (1, 10**6, True), (0, YOUNG_SAMPLES, True)]
 )
