@@ -113,7 +113,7 @@ class LocalCluster:
         self._all_failed = asyncio.Event()
         self._has_started = False
         self._rating_wait: RatingWait | None = None  # begins when every node has the champions
-        # The latest snapshot in which they all have them. A later one omits any node that has just missed a poll.
+        # The latest snapshot in which every node has the champions. In a later one, a node may have missed a poll.
         self._installed_snapshot: LocalClusterSnapshot | None = None
         self._outcomes = ActivityLineDeduplicator()
         self._given_up: set[str] = set()

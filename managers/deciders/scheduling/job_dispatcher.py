@@ -419,6 +419,7 @@ class JobPlacer:
         def penalties(candidate: RankedNode) -> tuple[int, ...]:
             node = candidate.node
             ranks, local_ranks = rank_counts.get(node, (0, 0))
+            suits_role = (node in trainers) == (job.kind == "training")  # runs prefer trainers; other jobs avoid them
             return (
                 node not in with_gpu,
                 node in busy_gpu_nodes,
@@ -427,7 +428,7 @@ class JobPlacer:
                 -ranks,
                 -local_ranks,
                 node in too_small,
-                node not in trainers if job.kind == "training" else node in trainers,
+                not suits_role,
             )
 
         return sorted(ranked, key=penalties)
