@@ -29,7 +29,9 @@ from ringrift_core.storage import UnreadableError, read_bounded
 
 # The fastest compression level, because a machine's owner or provider may give a job only seconds to exit.
 FASTEST = 1
-AGE_MAX_S = 3600.0  # older games are dropped, because the nets that played them are outdated
+# Older games are dropped, because the nets that played them are outdated. A game may wait hours for its next turn on a
+# core, or a day on a machine that trains only at night.
+AGE_MAX_S = 2 * 86_400.0
 
 logger = logging.getLogger(__name__)
 

@@ -89,10 +89,11 @@ def test_games_are_taken_once_and_only_while_they_are_fresh(tmp_path: Path):
     assert claim_unfinished(tmp_path / "left", ConfigKey.parse("hex8_3p"), [NET], NOW_S) == []
     assert len(claim_unfinished(tmp_path / "left", KEY, [OTHER], NOW_S)) == len(games), "any learner goes on"
     assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
-    write_unfinished(tmp_path / "left", games, HEAD)
-    (path,) = list_unfinished(tmp_path / "left")
-    os.utime(path, (NOW_S - 4000, NOW_S - 4000))
-    assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
+    for age_h, is_kept in ((2, True), (20, True), (50, False)):  # twelve turns on one core take two hours
+        write_unfinished(tmp_path / "left", games, HEAD)
+        (path,) = list_unfinished(tmp_path / "left")
+        os.utime(path, (NOW_S, NOW_S))
+        assert bool(claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S + 3600 * age_h)) == is_kept
 
 
 def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
