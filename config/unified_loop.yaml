@@ -14,7 +14,7 @@ training:
   ema_decay: 0.999
 
 evaluation:
-  shadow_interval_seconds: 300
+  # shadow_interval_seconds: 300  # longer where canaries are slow, unless it is set
   shadow_games_per_config: 15
 
 promotion:

@@ -8,6 +8,7 @@ import logging
 from contextlib import suppress
 
 from managers.deciders.learning import starting_net
+from managers.deciders.learning.evaluation_budget import describe_learning_owed
 from managers.deciders.learning.promotion_controller import count_recent_promotions
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
@@ -111,6 +112,8 @@ class WarmStarter:
         promotion = settings.promotion
         daily_limit = promotion.max_promotions_per_day
         if daily_limit is not None and count_recent_promotions(learner, state.now) >= daily_limit:
+            return False
+        if describe_learning_owed(state, settings, game, state.now):
             return False
         return promotion.auto_promote and not promotion.skip_gauntlet
 

@@ -218,7 +218,10 @@ class EvaluationSettings(SettingsSection):
         default=300,
         ge=1,
         le=30 * DAY_S,
-        description="interval between canaries, the games that check the champion for a regression",
+        description=(
+            "interval between canaries, the games that check the champion for a regression; unless it is set, it is "
+            "extended so that they take at most 5 % of the cores"
+        ),
     )
     shadow_games_per_config: int = Field(default=15, ge=1, le=100_000, description="games per player in a canary")
     time_share: float = Field(

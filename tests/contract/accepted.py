@@ -193,6 +193,7 @@ DELIBERATE = {
         "A loop from scratch starts at a higher learning rate, and trains for longer before its first gauntlet.",
         "Tuning: without GPUs, the first net is 2x32. The smallest recent window has 50,000 samples.",
         "Without GPUs, a quarter of the cores train, in several threads or games.",
+        "Tuning: gauntlets are rarer with fewer cores than games, and so are slow canaries at the default interval.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
         "Without --game, `promote` uses the cluster's game; it asks for one if there are several and none is hex8_2p.",

@@ -30,5 +30,5 @@ Terms:
 starting_net.py brings in the bundled net and the champions of related games.
 That file and gpu_runs.py keep the loop going when a net or the last GPU is lost. traffic_budgets.py slows it
 where traffic costs money. signal_computer.py and measured_gains.py summarize its progress.
-young_loop.py has the rules for its first few million samples.
+young_loop.py has the rules for its first few million samples. evaluation_budget.py limits the time of all matches.
 """

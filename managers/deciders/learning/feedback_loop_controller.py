@@ -7,7 +7,12 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
-from managers.deciders.learning.pacing import FULL_TIME_SHARE, gauntlet_cooldown_s, gauntlet_time_share
+from managers.deciders.learning.evaluation_budget import (
+    FULL_TIME_SHARE,
+    describe_learning_owed,
+    gauntlet_cooldown_s,
+    gauntlet_time_share,
+)
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.learning.young_loop import count_samples_until_first_test
 from managers.state.cluster_state import ClusterState
@@ -82,11 +87,11 @@ class FeedbackLoopController:
         ratings = state.jobs.active_for_game(learner.game, "rating")
         if share < FULL_TIME_SHARE and any(job.status is not JobStatus.QUEUED for job in ratings):
             return "the next gauntlet follows the rating of the champion"
+        cause = f"because gauntlets and ratings may use only {share:.0%} of the time"
+        if learning := describe_learning_owed(state, self._settings, learner.game, now):
+            return f"the next gauntlet starts after {learning}, {cause}"
         if (cooldown_s := gauntlet_cooldown_s(state, learner.game, share, now)) > 0:
-            return (
-                f"the next gauntlet starts in {cooldown_s:.0f} s, because gauntlets and ratings may use only "
-                f"{share:.0%} of the time"
-            )
+            return f"the next gauntlet starts in {cooldown_s:.0f} s, {cause}"
         return ""
 
     def _cancel_outdated(self, state: ClusterState, learner: Learner) -> Iterator[CommandPayload]:

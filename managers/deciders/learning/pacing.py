@@ -1,4 +1,4 @@
-"""Chooses steps, batches, simulations and the pauses between gauntlets from the cluster's speed; pure.
+"""Chooses steps, batches and simulations from the cluster's speed; pure.
 
 A loop learns best when each new sample is drawn about PASSES times. So a run learns from all samples that are new since
 the last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches
@@ -7,7 +7,7 @@ more deeply: it then makes fewer samples at the same cost. Fields named `rows` c
 All speeds come from the latest runs in the state. Values that a user has set are never changed.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
@@ -30,9 +30,6 @@ from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_cost import inference_multiplications
 from ringrift_core.training.replay_window.window_size import RECENT_MIN, replay_window_size
 
-FIRST_CHAMPION_SHARE = 0.5  # minimum time share of gauntlets until there is a champion, for which everybody waits
-FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
-COOLDOWN_S_MAX = 1800.0  # longest pause after a gauntlet, which may have taken hours because its node was lost
 PASSES = 2.0  # how often each new sample is drawn
 SLACK = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
@@ -236,36 +233,6 @@ class LearningLoopTuner:
         selfplay = self.settings.selfplay
         cheap_sims, full_share = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
         return full_share / (full_share * sims + (1 - full_share) * cheap_sims)
-
-
-def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
-    """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
-    return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
-
-
-def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
-    """Seconds until the next gauntlet may begin, so that gauntlets and ratings take at most `share` of the time."""
-    if share >= FULL_TIME_SHARE:
-        return 0.0
-    jobs = []  # the latest gauntlet and the ratings after it
-    for job in reversed(state.jobs.finished.values()):
-        if job.kind in {"gauntlet", "rating"} and job.game == game:
-            jobs.append(job)
-            if job.kind == "gauntlet":
-                break
-    return evaluation_cooldown_s(reversed(jobs), share, now)
-
-
-def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> float:
-    """Return the seconds to wait so that `jobs` have taken only `share` of the time. Pass the oldest job first."""
-    free_at = 0.0
-    for job in jobs:
-        if job.started_at is not None and job.ended_at is not None:
-            took_s = job.ended_at - job.started_at
-            pause_s = min(COOLDOWN_S_MAX, (1 / share - 1) * took_s)
-            # A job that began during the pause of the one before it postpones the rest of that pause.
-            free_at = max(free_at, job.started_at) + took_s + pause_s
-    return max(0.0, free_at - now)
 
 
 def _training_gpu_count(state: ClusterState, settings: Settings) -> int:

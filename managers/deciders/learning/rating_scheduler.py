@@ -1,6 +1,6 @@
 """RatingScheduler: queues a rating job for each champion that needs one.
 
-A rating follows the promotion at once, and the next gauntlet waits longer for it (pacing.py). Ratings
+A rating follows the promotion at once, and the next gauntlet waits longer for it (evaluation_budget.py). Ratings
 decide neither promotions nor automatic rollbacks.
 """
 
@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.pacing import evaluation_cooldown_s
+from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s
 from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue

@@ -8,6 +8,7 @@ plays the first batch again.
 
 from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, wait_condition
+from managers.deciders.learning.evaluation_budget import canary_interval_s
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.records.adopted_nets import is_bundled_net
@@ -46,7 +47,7 @@ class ShadowTournament:
         if pause is not None:
             return Decision(waits=(pause,))
         games_left = self._initial_canary_games_left(learner, now)
-        left_s = 0.0 if games_left else self._due_in_s(learner, now)
+        left_s = 0.0 if games_left else self._due_in_s(state, learner, now)
         if left_s > 0:
             reason = f"the next check of the champion starts in {left_s:.0f} s"
             return Decision(waits=(wait_condition(game, "canary", reason),))
@@ -70,10 +71,10 @@ class ShadowTournament:
         blocks = sum(len(batch.wins) for batch in learner.seen if batch.at >= since)
         return max(0, self._settings.evaluation.proving_games - players * blocks)
 
-    def _due_in_s(self, learner: Learner, now: float) -> float:
+    def _due_in_s(self, state: ClusterState, learner: Learner, now: float) -> float:
         if learner.canary_at is None:
             return 0.0
-        return learner.canary_at + self._settings.evaluation.shadow_interval_seconds - now
+        return learner.canary_at + canary_interval_s(state, self._settings, learner.game) - now
 
     def _games_per_opponent(self, learner: Learner, games_left: int, opponents: int) -> int:
         """Divide `games_left` among the opponents, rounding up to the configured minimum and to whole blocks."""

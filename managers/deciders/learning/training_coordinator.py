@@ -10,8 +10,9 @@ from math import ceil
 
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
 from managers.deciders.learning import growth
+from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE
 from managers.deciders.learning.gpu_runs import cancel_or_warn_gpuless_runs
-from managers.deciders.learning.pacing import BATCH_MIN, FULL_TIME_SHARE, LearningLoopTuner, StepsAndBatch
+from managers.deciders.learning.pacing import BATCH_MIN, LearningLoopTuner, StepsAndBatch
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.young_loop import learning_rate_boost
 from managers.deciders.scheduling.cpu_trainers import RUN_CORES_MAX, count_idle_cores, count_training_cores

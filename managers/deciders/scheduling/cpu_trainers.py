@@ -15,10 +15,14 @@ RUN_CORES_MAX = 4  # the most cores of a run whose benefit is measured
 
 def count_training_cores(state: ClusterState) -> int:
     """Count the cores that training should have at all times. It is 0 in a small cluster, and in one with a GPU."""
-    members = _working_members(state)
-    if any(member.gpus for member in members):
+    if any(member.gpus for member in _working_members(state)):
         return 0
-    return sum(member.cores for member in members) // CORES_PER_TRAINER
+    return count_working_cores(state) // CORES_PER_TRAINER
+
+
+def count_working_cores(state: ClusterState) -> int:
+    """Count the cores of all members that take jobs."""
+    return sum(member.cores for member in _working_members(state))
 
 
 def count_idle_cores(state: ClusterState, settings: Settings) -> int:

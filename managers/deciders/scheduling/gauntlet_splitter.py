@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
-from managers.deciders.learning.pacing import FULL_TIME_SHARE
+from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE
 from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk

@@ -94,3 +94,12 @@ def test_later_attempts_respect_the_promotion_settings(tmp_path, monkeypatch, pr
     monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
     requests = looked(with_outpaced_game(), NodeFolder(tmp_path), HEX, "hexagonal_2p", promotion=promotion)
     assert len(requests) == attempts
+
+
+@pytest.mark.parametrize(("cores", "attempts"), [(1, 0), (2, 1)])
+def test_later_attempts_respect_the_time_share_of_gauntlets(tmp_path, monkeypatch, cores, attempts):
+    monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
+    cluster = with_outpaced_game()
+    cluster.join(cores=cores, session=2)
+    cluster.finish_gauntlet(cluster.add_candidate("b" * 64, "hexagonal_2p"), "failed", took_s=2400)
+    assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts

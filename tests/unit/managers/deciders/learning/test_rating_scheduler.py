@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from managers.deciders.learning import rating_scheduler
+from managers.deciders.learning.evaluation_budget import gauntlet_cooldown_s
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.learning.pacing import gauntlet_cooldown_s
 from managers.deciders.learning.rating_scheduler import RatingScheduler, choose_links
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.jobs.outcome_parser import fit_to_schema

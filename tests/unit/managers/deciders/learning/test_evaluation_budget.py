@@ -1,0 +1,102 @@
+"""Matches leave most of the cores' time to learning, even where games take turns on a few cores."""
+
+import pytest
+
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.shadow_tournament import ShadowTournament
+from ringrift_core.config.loading import load_settings
+from tests.support.builders.cluster_state import (
+    GAME,
+    A,
+    B,
+    C,
+    StateBuilder,
+    canary_outcome,
+    selfplay,
+    selfplay_outcome,
+)
+from tests.support.builders.settings import build_settings
+
+GAMES = (GAME, "hex8_3p", "hexagonal_2p")
+HOUR_S = 3600.0
+
+
+def cluster_with_imported_champion(cores):
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores)
+    cluster.force_promote(A)
+    return cluster
+
+
+def cluster_after_gauntlet(cores, took_s):
+    """A cluster with an untested net, which has been switched off for a day since its last gauntlet."""
+    cluster = cluster_with_imported_champion(cores)
+    play(cluster, 10 * HOUR_S)
+    cluster.finish_gauntlet(cluster.add_candidate(B), "failed", took_s=took_s)
+    cluster.train_net(C)
+    cluster.advance(24 * HOUR_S)
+    return cluster
+
+
+def play(cluster, seconds, game=GAME):
+    cluster.complete(cluster.enqueue(selfplay(game)), selfplay_outcome(), seconds)
+
+
+def decide_gauntlets(cluster, **evaluation):
+    return FeedbackLoopController(build_settings(*GAMES, evaluation=evaluation)).decide(cluster.state, cluster.now)
+
+
+def test_a_game_that_shares_its_core_learns_for_three_times_as_long_as_its_last_gauntlet_took():
+    cluster = cluster_after_gauntlet(cores=2, took_s=2400)
+    play(cluster, 2 * HOUR_S, game="hex8_3p")
+    play(cluster, 1.5 * HOUR_S)
+    (wait,) = decide_gauntlets(cluster).waits
+    assert "after 30 more core-minutes of selfplay and training" in wait.message
+
+    cluster.start_selfplay()
+    cluster.advance(0.5 * HOUR_S)
+    assert decide_gauntlets(cluster).commands
+
+
+def test_a_gauntlet_during_which_the_machine_slept_does_not_block_tests_for_days():
+    cluster = cluster_after_gauntlet(cores=2, took_s=20 * HOUR_S)
+    play(cluster, 3 * HOUR_S)
+    assert decide_gauntlets(cluster).commands
+
+
+@pytest.mark.parametrize(("cores", "evaluation"), [(3, {}), (2, {"time_share": 1})])
+def test_there_is_no_such_wait_with_a_core_per_game_or_if_every_net_is_tested(cores, evaluation):
+    assert decide_gauntlets(cluster_after_gauntlet(cores, took_s=2400), **evaluation).commands
+
+
+@pytest.mark.parametrize(("cores", "games", "is_tested"), [(2, 400, False), (2, 2400, True), (3, 400, True)])
+def test_selfplay_pays_for_the_first_gauntlet_in_advance(cores, games, is_tested):
+    cluster = cluster_with_imported_champion(cores)
+    cluster.count_games(games)
+    cluster.train_net(B)
+    decision = decide_gauntlets(cluster)
+    assert bool(decision.commands) == is_tested
+    assert any("after 2,000 more selfplay games" in wait.message for wait in decision.waits) != is_tested
+
+
+@pytest.mark.parametrize(
+    ("cores", "took_s", "settings", "wait_s"),
+    [
+        (2, 20, load_settings(environment={}).settings, 280),
+        (2, 600, load_settings(environment={}).settings, 5400),
+        (2, 600, build_settings(*GAMES), 17_400),
+        (2, 200, build_settings(evaluation={"shadow_interval_seconds": 300}), 100),
+        (32, 200, build_settings(), 100),
+        (2, 20 * HOUR_S, build_settings(), 14_400),
+    ],
+)
+def test_slow_canaries_come_less_often_unless_their_interval_is_set(cores, took_s, settings, wait_s):
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores)
+    cluster.add_champion(A)
+    tournament = ShadowTournament(settings)
+    (job,) = cluster.apply_decision(tournament.decide(cluster.state, cluster.now))
+    cluster.complete(job.id, canary_outcome((1,) * 32), took_s)
+
+    (wait,) = tournament.decide(cluster.state, cluster.now).waits
+    assert wait.message == f"the next check of the champion starts in {wait_s} s"
