@@ -150,9 +150,10 @@ def test_one_seed_replays_everything():
 
 def test_the_faults_that_are_drawn_really_happen():
     twice = SETTINGS.model_copy(update={"jobs": SETTINGS.jobs.model_copy(update={"attempts_max": 2})})
-    sim = ClusterSim(SimPlan(9, twice, {"a": 3, "b": 2}, FaultRates(3600.0, every_s=40.0, failing_share=0.4)))
+    sim = ClusterSim(SimPlan(9, twice, {"a": 3, "b": 2}, FaultRates(10 * LONG_S, every_s=40.0, failing_share=0.4)))
 
-    sim.run(3600)
+    sim.run(LONG_S)
+    sim.run(9 * LONG_S, lambda: sim.checks.late > 0)  # late results are too rare to expect one in every hour
     assert min(sim.checks.repeated, sim.checks.refused, sim.checks.late) > 0
     assert (
         min(
