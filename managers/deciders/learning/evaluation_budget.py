@@ -61,6 +61,8 @@ def describe_learning_owed(state: ClusterState, settings: Settings, game: str, n
     """Describe what a game without a core of its own must learn before its next gauntlet, or return "" if nothing."""
     if not 0 < _cores_per_game(state, settings) < 1:
         return ""
+    if any(member.is_rented for member in state.members.values()):
+        return ""  # the rental's proof and its spending rules wait for verdicts
     learner = state.learner(game)
     learning_per_match = 1 / gauntlet_time_share(state, game, settings.evaluation.time_share) - 1
 
@@ -70,6 +72,7 @@ def describe_learning_owed(state: ClusterState, settings: Settings, game: str, n
         missing_games = needed_games - learner.total_data.games
         return f"{missing_games:,} more selfplay games" if missing_games > 0 else ""
 
+    # Matches add to the debt, and later learning pays it off. Earlier learning earns no credit.
     owed_s = 0.0
     for job in _recent_jobs(state, game, now):
         took_s = (job.ended_at or now) - (job.started_at or now)

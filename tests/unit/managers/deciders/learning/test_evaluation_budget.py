@@ -100,3 +100,11 @@ def test_slow_canaries_come_less_often_unless_their_interval_is_set(cores, took_
 
     (wait,) = tournament.decide(cluster.state, cluster.now).waits
     assert wait.message == f"the next check of the champion starts in {wait_s} s"
+
+
+def test_small_rented_machines_are_not_kept_waiting_for_the_gauntlet_of_their_proof():
+    cluster = cluster_with_imported_champion(cores=1)
+    cluster.join("rented-1", cores=1, gpus=1, origin="rented")
+    cluster.count_games(400)
+    cluster.train_net(B)
+    assert decide_gauntlets(cluster).commands
