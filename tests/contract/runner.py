@@ -5,14 +5,14 @@ import json
 import os
 import subprocess
 import sys
-import time
 import traceback
 from contextlib import redirect_stdout
 from dataclasses import asdict, dataclass
-from datetime import datetime
 from importlib import import_module
 from multiprocessing.connection import wait
 from pathlib import Path
+
+import time_machine
 
 from tests.contract.processes import ENTRY_POINTS, FORK, kill_tree
 from tests.contract.releases import ROOT
@@ -30,23 +30,6 @@ class Part:
     function: str  # MODULE.FUNCTION in the package `scenario`
     release: str | None = None  # whose features are used; None: all
     data: str | None = None  # an archive that is unpacked first
-
-
-class Clock:
-    """Replaces `time.time`, so that stored invitations and jobs do not expire as a recording ages."""
-
-    offset_s = 0.0
-
-    def __call__(self):
-        return time.time_ns() / 1e9 + self.offset_s
-
-
-class ShiftedDatetime(datetime):
-    """Follows the Clock. A node checks view tokens and signatures against `datetime.now`."""
-
-    @classmethod
-    def now(cls, tz=None):
-        return datetime.fromtimestamp(time.time(), tz)
 
 
 def run_parts(source, folder, parts):
@@ -68,14 +51,15 @@ def run_parts(source, folder, parts):
     return {name: json.loads((folder / name / "result.json").read_text()) for name in parts}
 
 
-def run_part(name, part, ports, clock):
+def run_part(name, part, ports):
     Path(name).mkdir()
     os.chdir(name)
     user, returned, error = User(part.release, ports), None, ""
     if part.data:
         unpack(Path(part.data), Path.cwd())
         user.names |= json.loads(Path("names.json").read_text())
-        clock.offset_s = user.names["stopped_at"] + 60 - clock()
+        # Otherwise the stored invitations, tokens and jobs would expire as the recording ages.
+        time_machine.travel(user.names["stopped_at"] + 60).start()
     module, function = part.function.split(".")
     with Path("steps.log").open("w", buffering=1) as log, redirect_stdout(log):
         try:
@@ -86,21 +70,17 @@ def run_part(name, part, ports, clock):
 
 
 def main(source, plan):
-    time.time = clock = Clock()  # before the imports, which bind it as a default argument
     for module in PRELOADED:
         assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
     if (Path(source) / "p2p" / "node").is_dir():  # since 0.2.0
         import_module("p2p.node.running")
-    for name, module in list(sys.modules.items()):
-        if name.startswith("p2p.node") and vars(module).get("datetime") is datetime:
-            module.datetime = ShiftedDatetime
     gc.freeze()
     parts, running = json.loads(plan), {}
     ports = free_ports(2 * len(parts))
     for name, part in parts.items():
         if len(running) == PARALLEL:
             running.pop(wait(list(running))[0]).join()
-        process = FORK.Process(target=run_part, args=(name, Part(**part), (ports.pop(), ports.pop()), clock))
+        process = FORK.Process(target=run_part, args=(name, Part(**part), (ports.pop(), ports.pop())))
         process.start()
         running[process.sentinel] = process
     for process in running.values():
