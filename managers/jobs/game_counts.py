@@ -45,6 +45,8 @@ def report_interval_s(state: ClusterState, node: str) -> float:
     """Return how long a node waits after it has reported a count. It varies, so that nodes do not report in waves."""
     paced_members = max(0, len(state.members) - UNPACED_MAX)
     cluster_counts_per_s = min(COUNTS_PER_S_MAX, max(COUNTS_PER_S, paced_members / PAUSE_S))
+    if all(learner.current is None for learner in state.learners.values()):
+        cluster_counts_per_s = COUNTS_PER_S_MAX  # the whole cluster waits for the count that starts the first run
     jitter = 2 * (derive_seed(node, state.seq) / (1 << SEED_BITS))  # uniform from 0 to 2, so the mean is 1
     return jitter * paced_members / cluster_counts_per_s
 

@@ -20,9 +20,10 @@ from ringrift_core.play.recorded_game import KINDS
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
-YOUNG_SHARD_S = 8.0  # the same while the loop needs fast feedback
+YOUNG_SHARD_S = 4.0  # the same while the loop needs fast feedback
 SPOOL_S = 15.0  # interval between a job's writes to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # interval between the shards of a guest whose games must be copied within five seconds
+YOUNG_SLOTS = 64  # concurrent games while the loop needs fast feedback; more would each take longer
 
 Precision = Literal["auto", "fp32", "bf16"]
 ProcessSpec = (
@@ -98,6 +99,13 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
     if is_urgent:
         return {"spool": folder.spool(game), "shard_seconds": SPOT_SHARD_S, "pack_seconds": EPHEMERAL_PACK_S}
     return {"spool": folder.spool(game), "shard_seconds": SPOOL_S} if node.spot else {}
+
+
+def concurrency_options(settings: LiveSettings, job: Job) -> dict[str, object]:
+    """Return the field of a selfplay spec that limits its concurrent games, if the loop needs their results soon."""
+    state = settings.state
+    is_young = state is not None and needs_fast_feedback(state, settings.current, job.game)
+    return {"slots_max": YOUNG_SLOTS} if is_young else {}
 
 
 def ddp_group_options(

@@ -7,12 +7,12 @@ out, the fleet shrinks to two machines, and failed tests then end the rental (do
 from collections.abc import Mapping
 from dataclasses import replace
 
+from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.rental.cluster_view import ClusterView, GameProgress
 from managers.rental.ledger import HOUR_S, GainTracking, Ledger, RentalEndCause, RentalPhase
 from managers.rental.useful_machines import PROBES
 
 FLEET_GROWTH = 4  # each gain multiplies the machines that a game earns by this, and each failed test divides them
-MACHINES_PER_GAME = 16  # about as many as one training GPU can use at 64 simulations
 # The stake is the largest of these three.
 STAKE_DOLLARS = 8.0
 STAKE_BUDGET_SHARE = 0.04
@@ -131,7 +131,7 @@ def _are_most_gaining(games: Mapping[str, GameProgress], tracking: GainTracking)
 def _count_game_machines(progress: GameProgress, tracking: GainTracking) -> int:
     """Return the machines that a game has earned, beginning with one for its first gain."""
     growth_steps = _count_gains(progress, tracking) - 1 - progress.failed_tests
-    return int(min(MACHINES_PER_GAME, FLEET_GROWTH**growth_steps))
+    return int(min(GPUS_PER_TRAINER, FLEET_GROWTH**growth_steps))
 
 
 def _shrink_fleet(tracking: GainTracking, ledger: Ledger, games: Mapping[str, GameProgress]) -> GainTracking:

@@ -58,7 +58,10 @@ class SelfplaySettings(SettingsSection):
         default=None,
         gt=0,
         le=1,
-        description="share of searches that are full rather than fast; null: 1 if `sims` is below 32, otherwise 0.3",
+        description=(
+            "share of searches that are full rather than fast; null: 1 if `sims` is below 32 or a young loop on CPUs "
+            "has chosen it, otherwise 0.3"
+        ),
     )
     opening_max: int = Field(
         default=6, ge=0, le=1000, description="maximum number of random decisions at the start of a game"

@@ -110,7 +110,7 @@ def _load_models(spec: SelfplaySpec, key: ConfigKey, learner: str) -> list[Named
 
 def _count_slots(spec: SelfplaySpec, learner: NamedEvaluator) -> int:
     """Return the most games that the job plays at once: by default, one batch of the learner."""
-    slots = spec.slots or learner.batch
+    slots = spec.slots or min(learner.batch, spec.slots_max or learner.batch)
     return min(slots, spec.games) if spec.games else slots
 
 

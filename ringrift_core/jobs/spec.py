@@ -93,6 +93,7 @@ class SelfplaySpec(BaseSpec):
     target_weight: Annotated[float, Field(gt=0, le=1000)] | None = None  # for search version 2; None: its default
     opponents: tuple[OpponentSpec, ...] = ()
     slots: Annotated[int, Field(ge=1, le=65_536)] | None = None  # games at once; None: the model's best batch
+    slots_max: Annotated[int, Field(ge=1, le=65_536)] | None = None  # the most games at once if `slots` is None
     memory_bytes_max: Annotated[int, Field(ge=1)] | None = None  # limits the games in play if `slots` is None
     shard_seconds: Annotated[float, Field(ge=0, le=3600)] = 30.0  # longest wait of a finished game for its shard
     spool: Path | None = None  # folder in which the jobs of a machine pool their games; None: straight to `out`

@@ -193,6 +193,8 @@ DELIBERATE = {
         "A loop from scratch starts at a higher learning rate, and trains for longer before its first gauntlet.",
         "Tuning: without GPUs, the first net is 2x32. The smallest recent window has 50,000 samples.",
         "Without GPUs, a quarter of the cores train, in several threads or games.",
+        "Tuning: a young loop on many CPU cores chooses its search depth by their number, without cheap searches.",
+        "Beyond 16 per game, rented machines are divided evenly instead of by shares. One GPU in 16 trains.",
         "Tuning: gauntlets are rarer with fewer cores than games, and so are slow canaries at the default interval.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",

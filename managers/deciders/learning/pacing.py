@@ -13,10 +13,11 @@ from itertools import chain, takewhile
 from typing import NamedTuple
 
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
-from managers.deciders.learning.young_loop import is_young, needs_fast_feedback
+from managers.deciders.learning.young_loop import choose_deeper_sims, is_young, needs_fast_feedback
 from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
 from managers.deciders.scheduling.training_limits import (
+    GPUS_PER_TRAINER,
     RUN_S,
     concurrent_runs_max,
     gpu_counts_per_trainer,
@@ -34,14 +35,13 @@ PASSES = 2.0  # how often each new sample is drawn
 SLACK = 0.9  # usable share of `training.passes`; a run that wanted all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
 NET_S = 60.0  # shortest time between the starts of two runs
-YOUNG_NET_S = 15.0  # replaces NET_S and RUN_S while a loop needs fast feedback
+YOUNG_NET_S = 5.0  # replaces NET_S and RUN_S while a loop needs fast feedback
 COUNT_LAG_S = 60.0  # samples that are counted now may have been played this long ago
 GROWTH_RUN_S = 240.0  # a run that grows a net is planned shorter than RUN_S, because its speed is only estimated
 BATCH_MIN = 256
 BATCH_MAX = 4096  # exceeded only to use more GPUs
 STEPS_MAX = 4000  # a run that would need more steps gets a larger batch
 STEPS_MIN = 100  # a batch is enlarged for more GPUs only while the run keeps this many steps
-GPUS_PER_TRAINER = 20  # one of this many GPUs in the cluster trains; KataGo had 10, AlphaZero 80
 TRAINERS = (2, 4, 8)  # numbers of GPUs that divide a batch
 GROUP_BATCH_MAX = TRAINERS[-1] * SAMPLES_PER_DEVICE
 CPU_COST_PER_S = 5e9  # assumed speed of one core: samples per second times the multiplications of the net
@@ -163,6 +163,8 @@ class LearningLoopTuner:
         configured = self.settings.selfplay.sims
         if configured != "auto":
             return configured
+        if needs_fast_feedback(state, self.settings, game):
+            return choose_deeper_sims(state, self.settings, game) or SIMS_MIN
 
         latest_search = next(_recent_search_depths(state, game), None)
         sims = SIMS_MIN if latest_search is None else max(SIMS_MIN, latest_search.sims)
@@ -189,9 +191,7 @@ class LearningLoopTuner:
         unit_load = load / self._samples_per_sim(max(SIMS_MIN, min(recent_sims, default=sims)))
         unit_load = max(unit_load, self._current_run_load(state, game, speed))
         is_exact = recent_sims <= {sims} and all(other.cost_growth == 1 for other in competing.values())
-        # Runs that follow each other faster than nodes report their counts cannot show an overload.
-        sims_max = sims if needs_fast_feedback(state, self.settings, game) else SIMS_MAX
-        while sims < sims_max and unit_load * self._samples_per_sim(sims) > LOAD_HIGH:
+        while sims < SIMS_MAX and unit_load * self._samples_per_sim(sims) > LOAD_HIGH:
             sims *= 2
 
         # Going back also takes a low mean rate. Samples are counted in bursts, so the minute between two short runs
@@ -201,6 +201,15 @@ class LearningLoopTuner:
         while is_exact and sims > SIMS_MIN and unit_load * self._samples_per_sim(sims // 2) < LOAD_LOW:
             sims = max(SIMS_MIN, sims // 2)
         return sims
+
+    def choose_full_share(self, state: ClusterState, game: str) -> float | None:
+        """Choose the share of full searches; None leaves it to the job.
+
+        Cheap searches make more games, but a young loop needs its next samples sooner.
+        """
+        selfplay = self.settings.selfplay
+        is_default = selfplay.full_share is None and selfplay.cheap_sims is None
+        return 1.0 if is_default and choose_deeper_sims(state, self.settings, game) else selfplay.full_share
 
     def _current_run_load(self, state: ClusterState, game: str, speed: TrainingAndSelfplayRates) -> float:
         """Return a lower bound on the load since the active run was queued, scaled to one sample per simulation.

@@ -3,15 +3,18 @@
 They apply where the loop chooses the length of its runs (docs/design/deciders.md#young-loops).
 """
 
-from managers.deciders.scheduling.cpu_trainers import count_training_cores
+from managers.deciders.scheduling.cpu_trainers import count_training_cores, count_working_cores
+from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.config.schema import Settings
+from ringrift_core.game.config_key import ConfigKey
 
 YOUNG_SAMPLES = 5_000_000  # a loop is young until selfplay has made this many samples
 RATE_BOOST_MAX = 5.0
 RATE_BOOST_SAMPLES = 3_000_000  # the boost has fallen to 1 when a net has trained on this many samples
 FIRST_TEST_SAMPLES = 500_000  # a new net trains on this many samples before its first gauntlet
+SIMS_FROM_CORES = {16: 32, 32: 64}  # the simulations from this many cores per game on
 
 
 def is_young(learner: Learner) -> bool:
@@ -26,6 +29,19 @@ def needs_fast_feedback(state: ClusterState, settings: Settings, game: str) -> b
     """
     has_many_cores = count_training_cores(state) >= len(settings.active_games)
     return settings.training.steps == "auto" and is_young(state.learner(game)) and has_many_cores
+
+
+def choose_deeper_sims(state: ClusterState, settings: Settings, game: str) -> int | None:
+    """Return the simulations that use up the surplus cores of a young loop, or None if it has no surplus.
+
+    More samples would only lengthen each run. The depth follows from the cores, because runs follow each other faster
+    than nodes report their counts. On large boards the length of a game is the main delay, which depth would add to.
+    """
+    is_large = ConfigKey.parse(game).board_type in LARGE_BOARDS
+    if is_large or settings.selfplay.sims != "auto" or not needs_fast_feedback(state, settings, game):
+        return None
+    cores = count_working_cores(state) / max(1, len(settings.active_games))
+    return max((sims for cores_min, sims in SIMS_FROM_CORES.items() if cores >= cores_min), default=None)
 
 
 def learning_rate_boost(learner: Learner, settings: Settings) -> float:

@@ -23,6 +23,7 @@ from managers.deciders.learning.signal_computer import elo_gain_per_hour
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_resources import gpu_slots
+from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -252,7 +253,7 @@ class SelfplayScheduler:
             model=model,
             sims=self.choose_sims(state, game),
             cheap_sims=None if is_bootstrap else selfplay.cheap_sims,
-            full_share=None if is_bootstrap else selfplay.full_share,
+            full_share=None if is_bootstrap else self._tuner.choose_full_share(state, game),
             opening_max=selfplay.opening_max,
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
@@ -298,12 +299,12 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
 
     # Machines keep the game that they played last. The others join the game that is furthest behind.
     last_games = _last_played_game_by_node(state, set(nodes))
-    nodes_per_share = len(nodes) / (sum(shares.values()) or 1.0)
+    targets = _divide_machines(len(nodes), shares)
     nodes_by_game = {game: [node for node in nodes if last_games.get(node) == game] for game in games}
 
     def surplus(game: str) -> float:
         """How many machines a game has beyond its share. A game without any is furthest behind."""
-        return len(nodes_by_game[game]) - nodes_per_share * shares[game] if nodes_by_game[game] else -float("inf")
+        return len(nodes_by_game[game]) - targets[game] if nodes_by_game[game] else -float("inf")
 
     for node in nodes:
         if last_games.get(node) not in nodes_by_game:
@@ -317,6 +318,17 @@ def assign_games_to_nodes(state: ClusterState, nodes: Sequence[str], shares: Map
             break
         nodes_by_game[behind].append(nodes_by_game[ahead].pop())
     return {node: (game,) for game in games for node in nodes_by_game[game]}
+
+
+def _divide_machines(machines: int, shares: Mapping[str, float]) -> dict[str, float]:
+    """Divide machines by shares, but give no game more than one trainer can use while another game has fewer."""
+    machines_max = max(GPUS_PER_TRAINER, machines / len(shares))
+    targets: dict[str, float] = {}
+    for game in sorted(shares, key=shares.__getitem__, reverse=True):
+        shares_left = sum(share for other, share in shares.items() if other not in targets)
+        fraction = shares[game] / shares_left if shares_left else 1 / (len(shares) - len(targets))
+        targets[game] = min(machines_max, fraction * (machines - sum(targets.values())))
+    return targets
 
 
 def _last_played_game_by_node(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:

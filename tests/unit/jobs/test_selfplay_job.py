@@ -207,6 +207,13 @@ def test_drawn_decisions_follow_the_policy_target(tmp_path: Path):
     assert np.mean(chosen) > 0.6 * np.mean(highest)
 
 
+@pytest.mark.parametrize(("slots", "in_play"), [(None, 3), (5, 5)])
+def test_slots_max_limits_only_the_automatic_number_of_games(tmp_path: Path, monkeypatch, slots, in_play):
+    monkeypatch.setattr(job, "REPORT_EVERY_S", 0)
+    reports = play(spec(tmp_path, games=6, slots=slots, slots_max=3))
+    assert {report["slots"] for report in reports if report["event"] == "progress"} == {in_play}
+
+
 def test_batches_are_counted_against_all_games_in_play(tmp_path: Path):
     alone = play(spec(tmp_path / "alone", games=40, slots=8))[-1]
     mixed = play(spec(tmp_path / "mixed", games=40, slots=8, opponents=[{"model": "heuristic", "share": 1.0}]))[-1]

@@ -15,7 +15,7 @@ from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
 from ringrift_core.selfplay.shard_files import LEFTOVER_AGE_S
-from tests.support.builders.cluster_state import GAME, START, StateBuilder
+from tests.support.builders.cluster_state import GAME, START, A, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.file_holder import advancing_clock, write_fake_shard
 
@@ -148,3 +148,16 @@ def test_a_node_counts_whichever_game_the_leader_had_it_play(folder: NodeFolder)
     settings, cluster = build_settings("square19_4p"), StateBuilder("a")
     write_fake_shard(folder.shards(GAME), b"games")
     assert [body.game for body in counter_of(settings, folder).decide_count_updates(cluster.state).commands] == [GAME]
+
+
+def test_counts_are_reported_sooner_while_the_cluster_waits_for_its_first_net():
+    cluster = StateBuilder("n0")
+    for number in range(13):
+        cluster.join(f"n{number}")
+
+    def longest_pause_s():
+        return max(game_counts.report_interval_s(cluster.state, node) for node in cluster.state.members)
+
+    before_s = longest_pause_s()
+    cluster.force_promote(A)
+    assert longest_pause_s() > 2 * before_s

@@ -184,7 +184,7 @@ def test_the_chosen_search_is_kept_where_it_leads(cluster: LearningState):
     busy(cluster, 16, 40_000_000)
     chosen = pace().choose_sims(cluster.state, GAME)
     again = LearningState()
-    again.join()
+    again.join(cores=2)
     busy(again, chosen, round(40_000_000 * pace()._samples_per_sim(chosen) / pace()._samples_per_sim(16)))
     assert pace().choose_sims(again.state, GAME) == chosen
 

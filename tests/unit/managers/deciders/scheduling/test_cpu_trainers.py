@@ -4,12 +4,14 @@ import pytest
 
 from managers.deciders.learning.pacing import NET_S, YOUNG_NET_S, LearningLoopTuner
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.learning.young_loop import YOUNG_SAMPLES
+from managers.deciders.learning.young_loop import YOUNG_SAMPLES, choose_deeper_sims
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_limits import concurrent_runs_max
+from managers.jobs.spec_builder import YOUNG_SLOTS, concurrency_options
+from managers.runtime.live_settings import LiveSettings
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.records.tasks import CanaryTask
 from ringrift_core.training.replay_window.window_size import RECENT_MIN
@@ -120,3 +122,28 @@ def test_a_young_loop_on_many_cores_makes_short_runs_in_quick_succession(cores, 
     interval_s = tuner.next_run_at(cluster.state, GAME) - tuner.learning_speeds(cluster.state)[GAME].latest_at
     assert interval_s == (YOUNG_NET_S if is_fast else NET_S)
     assert (run.steps * run.batch <= RECENT_MIN + run.batch) == is_fast
+
+    job = cluster.enqueue(SelfplayScheduler(SETTINGS).build_task(cluster.state, GAME))
+    options = concurrency_options(LiveSettings(SETTINGS, cluster), cluster.state.jobs.active[job])
+    assert options == ({"slots_max": YOUNG_SLOTS} if is_fast else {})
+
+
+@pytest.mark.parametrize(
+    ("cores", "games", "selfplay", "search"),
+    [
+        (8, [GAME], {}, (16, None)),
+        (16, [GAME], {}, (32, 1.0)),
+        (64, [GAME], {}, (64, 1.0)),
+        (32, [GAME, OTHER_GAME], {}, (32, 1.0)),
+        (16, [GAME], {"sims": 48}, (48, None)),
+        (16, [GAME], {"full_share": 0.5}, (32, 0.5)),
+        (16, [GAME], {"cheap_sims": 4}, (32, None)),
+    ],
+)
+def test_a_young_loop_spends_surplus_cores_on_deeper_searches(cores, games, selfplay, search):
+    task = SelfplayScheduler(build_settings(*games, selfplay=selfplay)).build_task(trained_cluster([cores]).state, GAME)
+    assert (task.sims, task.full_share) == search
+
+
+def test_the_slow_games_of_a_large_board_are_not_slowed_further():
+    assert choose_deeper_sims(trained_cluster([16]).state, build_settings("square19_2p"), "square19_2p") is None

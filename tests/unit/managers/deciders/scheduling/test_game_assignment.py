@@ -83,3 +83,11 @@ def test_a_long_run_on_cores_moves_only_to_a_gpu_that_was_rented_after_it_began(
     for _ in range(3):
         cluster.apply_decision(dispatcher.decide(cluster.state, cluster.advance(RUN_S)))
     assert cluster.job(run).node == (gpu if is_rented_later else "owner")
+
+
+@pytest.mark.parametrize(("share", "rented", "machines"), [(0.8, 15, 12), (0.8, 28, 16), (1.0, 28, 16), (0.8, 40, 20)])
+def test_machines_that_one_trainer_cannot_use_play_another_game(share, rented, machines):
+    cluster = StateBuilder()
+    nodes = rent(cluster, rented)
+    assigned = assign_games_to_nodes(cluster.state, nodes, {OTHER_GAME: 1 - share, GAME: share})
+    assert Counter(assigned.values()) == {(GAME,): machines, (OTHER_GAME,): rented - machines}
