@@ -14,7 +14,7 @@ YOUNG_SAMPLES = 5_000_000  # a loop is young until selfplay has made this many s
 RATE_BOOST_MAX = 5.0
 RATE_BOOST_SAMPLES = 3_000_000  # the boost has fallen to 1 when a net has trained on this many samples
 FIRST_TEST_SAMPLES = 500_000  # a new net trains on this many samples before its first gauntlet
-SIMS_FROM_CORES = {16: 32, 32: 64}  # the simulations from this many cores per game on
+SIMS_FROM_CORES = {16: 32, 32: 64}  # maps the minimum cores per game to the number of simulations
 
 
 def is_young(learner: Learner) -> bool:

@@ -17,7 +17,8 @@ from ringrift_core.config.settings_sections import MACHINES_MAX
 # One GPU in this many may train, which is enough to draw each sample twice if selfplay uses 32 simulations.
 GPUS_PER_SHARE = 5
 GPUS_PER_RUN = 2  # GPUs that the cluster needs for each concurrent run, so that at least half of them only play
-# The most machines that were measured to speed up one trainer, itself included (docs/measurements.md#surplus-selfplay).
+# One trainer and the most players that were measured to speed it up (docs/measurements.md#surplus-selfplay).
+# The measurement used CPUs; the same ratio is assumed for GPUs.
 GPUS_PER_TRAINER = 16
 GUEST_GPUS_MAX = 8  # at most this many GPUs of a guest count, whatever it claims
 RUN_S = 300.0  # a run takes at most about this long, so that a new net comes every few minutes
