@@ -5,7 +5,10 @@ the next step that is possible and says what is left, so the caller repeats it u
 between, so a change of leader makes no difference.
 """
 
+import asyncio
+from contextlib import suppress
 from difflib import get_close_matches
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field
@@ -17,7 +20,7 @@ from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
 from managers.state.records.tokens import GuestInvitation
 from p2p.consensus.nonvoter.polling_replica import SignedRequestSender
-from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError, CallRefusedError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
 
 if TYPE_CHECKING:  # CLI commands import this file's records, and must start quickly
@@ -28,6 +31,8 @@ if TYPE_CHECKING:  # CLI commands import this file's records, and must start qui
 PAUSE_S_MAX = 365 * 86_400.0
 PAUSE_ROUTE = "/cluster/pause"  # the leader's call to the node that is paused
 CALL_S = 8.0  # a node responds once its machine is free, which takes up to 5 s
+PROOF_RETRIES = 10
+PROOF_RETRY_S = 0.5
 RESPONSE_BYTES_MAX = 1 << 14
 JOBS_MAX = 5  # most jobs that a response names
 MB = 1e6
@@ -217,12 +222,9 @@ class MemberAdmin:
         return [text] if files else []
 
     async def _send_pause_request(self, node: str, request: SetPausedRequest) -> MemberActionProgress:
-        body = request.model_dump_json().encode()
         local_command = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
         try:
-            content = await self._calls.request(
-                node, "POST", PAUSE_ROUTE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
-            )
+            content = await self._post_once_proven(node, request.model_dump_json().encode())
         except CallError as error:
             if not isinstance(error, CallRefusedError) or error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {local_command}", 503) from None
@@ -231,6 +233,15 @@ class MemberAdmin:
                 raise RequestError(text, 409) from None
             return MemberActionProgress(node=node, done=True, text=f"{node} is accepting jobs again")
         return MemberActionProgress.model_validate_json(content)
+
+    async def _post_once_proven(self, node: str, body: bytes) -> bytes:
+        """A node joins before it listens, so the first proof of its address can fail and delay the next one."""
+        post = partial(self._calls.request, node, "POST", PAUSE_ROUTE, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
+        for _ in range(PROOF_RETRIES):
+            with suppress(UnverifiedAddressError):
+                return await post(body)
+            await asyncio.sleep(PROOF_RETRY_S)
+        return await post(body)
 
     async def _write_command(self, payload: CommandPayload) -> None:
         result = await self._local.write(payload)

@@ -31,6 +31,8 @@ def manual_cluster(folder, *settings):
         backup = f"exchange.backup_folder={folder / 'drive/unplugged'}"
         cluster.start("worker", ["owner"], "node.disable_local_tasks=false", "node.cores=1", backup)
         cluster.until(is_converged)
+        resume = "/admin/nodes/worker/resume"
+        wait_until(lambda: cluster.request("owner", "POST", resume, {}).get("done"), "the leader to reach the worker")
         with calling(cluster, "worker"):
             wait_until(P2POrchestrator().node_selector.select_best_node)
             yield cluster

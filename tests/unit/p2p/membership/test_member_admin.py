@@ -15,7 +15,7 @@ from managers.state.commands import CommandPayload, Complete, ReportSelfplayCoun
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
 from p2p.membership.member_admin import MemberActionProgress, MemberAdmin
-from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError, UnverifiedAddressError
 from p2p.transport.server.error_responses import RequestError
 from tests.support.builders.cluster_state import GAME, StateBuilder, training, training_outcome
 
@@ -39,6 +39,7 @@ class Leader:
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
         self.refusal = ""  # code with which nodes refuse calls
+        self.unproven_calls = 0  # how many calls fail before the node has proven its address
         self.orders = MemberAdmin(self, self, SimpleNamespace(handover=self, withdrawn=self), self)
 
     async def withdraw(self, node: str, _reason: str) -> None:
@@ -57,6 +58,9 @@ class Leader:
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
+        if self.unproven_calls:
+            self.unproven_calls -= 1
+            raise UnverifiedAddressError(node, "b:1 cannot be reached: Connection refused")
         if self.refusal == "down":
             raise UnreachableError(node, "it is down")
         if self.refusal:
@@ -223,3 +227,14 @@ def test_only_the_games_of_known_guests_can_be_deleted(node, why):
         do(leader.orders.remove(node, with_results=True))
     assert "b" in leader.cluster.state.members
     assert not leader.withdrawn
+
+
+def test_an_order_waits_for_a_new_node_to_prove_its_address_but_not_forever(monkeypatch):
+    monkeypatch.setattr("p2p.membership.member_admin.PROOF_RETRY_S", 0)
+    leader = Leader("ab")
+    leader.unproven_calls = 3
+    assert do(leader.orders.resume("b")).done
+    leader.unproven_calls = 1000
+    with pytest.raises(RequestError, match="Connection refused; run this on that machine"):
+        do(leader.orders.pause("b", None))
+    assert leader.told == [("b", {"for_s": None, "paused": False})]
