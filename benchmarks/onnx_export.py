@@ -2,14 +2,16 @@
 
     python -m benchmarks.onnx_export [--positions 10000] [GAME ...]
 
-Prints one JSON object per game, and exits with 1 if a difference exceeds 1e-4.
+Prints one JSON object per game, and exits with 1 if a difference exceeds 1e-4. Speeds are per CPU second and include
+the encoding. ONNX Runtime runs the exported fp32 graph, which computes the logits of illegal actions too.
 """
 
 import argparse
 import json
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from time import process_time
 from typing import Any
@@ -27,7 +29,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.autotune.inference_settings import make_evaluator
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.formats.export import export_net
-from ringrift_core.nn.net_evaluator import split_positions
+from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.players.baselines import pick_random_legal_ids, to_evaluator_input
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
@@ -78,23 +80,23 @@ def session_of(path: Path) -> onnxruntime.InferenceSession:
     return onnxruntime.InferenceSession(path, options, providers=["CPUExecutionProvider"])
 
 
+def run_session(session: onnxruntime.InferenceSession, evaluator: NetEvaluator, positions: Positions) -> list[Array]:
+    """Encode positions with our evaluator, and return the exported graph's logits and win probabilities."""
+    arrays = evaluator.encode(positions)
+    return list(session.run(None, {name: arrays[name].astype(np.int32) for name in ("cells", "globals")}))
+
+
 def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
-    """The largest differences and the positions per second of CPU time; both sides include the encoding."""
+    """Return the largest differences between the outputs of a net and an exported graph."""
     checkpoint = load_checkpoint(net)
     evaluator = make_evaluator(checkpoint.net, torch.device("cpu"), deterministic=True)
     session = session_of(exported)
     parts = split_positions(played_positions(checkpoint.net.key, count), BATCH)
-    evaluator.evaluate(parts[0])
     report = dict.fromkeys(("logits", "chances", "lines_and_regions"), 0.0)
-    ours_s = theirs_s = 0.0
     for part in parts:
-        begun = process_time()
         ours = evaluator.evaluate(part)
-        middle = process_time()
         arrays = evaluator.encode(part)
-        logits, chances = session.run(None, {name: arrays[name].astype(np.int32) for name in ("cells", "globals")})
-        ours_s = ours_s + middle - begun
-        theirs_s = theirs_s + process_time() - middle
+        logits, chances = run_session(session, evaluator, part)
         movers = part.states[part.rows, at.PLAYER] - 1
         by_seat = np.array([np.roll(row, mover) for row, mover in zip(chances, movers, strict=True)])
         report["logits"] = max(
@@ -102,7 +104,30 @@ def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
         )
         report["chances"] = max(report["chances"], float(abs(by_seat - ours.values).max()))
         report["lines_and_regions"] += len(np.unique(arrays["member_of"]))
-    return report | {"ours_per_s": round(count / ours_s), "onnx_per_s": round(count / theirs_s)}
+    return report
+
+
+def compare_speed(net: Path, exported: Path, count: int) -> dict[str, float]:
+    """Return ONNX Runtime's speed, and ours as ratios to it. They take turns, so other load slows all alike."""
+    weights = load_checkpoint(net).net
+    fp32 = make_evaluator(weights, torch.device("cpu"), deterministic=True)
+    backends: dict[str, Callable[[Positions], object]] = {
+        "onnx": partial(run_session, session_of(exported), fp32),
+        "fp32": fp32.evaluate,
+        "int8": NetEvaluator(weights, dtype=torch.int8).evaluate,
+    }
+    parts = split_positions(played_positions(weights.key, count), BATCH)
+    for evaluate in backends.values():
+        evaluate(parts[0])  # loads the kernels
+
+    cpu_s = dict.fromkeys(backends, 0.0)
+    for part in parts:
+        for name, evaluate in backends.items():
+            started_s = process_time()
+            evaluate(part)
+            cpu_s[name] += process_time() - started_s
+    ratios = {f"{name}_speed_ratio": round(cpu_s["onnx"] / cpu_s[name], 2) for name in ("fp32", "int8")}
+    return {"onnx_per_s": round(count / cpu_s["onnx"]), **ratios}
 
 
 def compare_experts(games: list[str], count: int) -> Iterator[tuple[str, dict[str, float]]]:
@@ -112,7 +137,7 @@ def compare_experts(games: list[str], count: int) -> Iterator[tuple[str, dict[st
             net = expert_net_path(ConfigKey.parse(game))
             exported = Path(folder) / f"{game}.onnx"
             export_net(load_checkpoint(net), exported)
-            yield game, compare(net, exported, count)
+            yield game, compare(net, exported, count) | compare_speed(net, exported, count)
 
 
 def main() -> None:

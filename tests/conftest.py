@@ -23,6 +23,7 @@ for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of
     os.environ.pop(key, None)
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(TESTS / "quick_exit"))))
 disable_openmp_spinning()  # here and in child processes: threads that spin take the cores from other tests
+os.environ["ORT_DISABLE_TELEMETRY"] = "1"  # or ONNX Runtime reports to its makers
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 if "PYTEST_XDIST_WORKER" in os.environ:  # or the jobs of one test would get a tenth of the time that other tests get
     os.nice(max(0, JOB_NICE - os.nice(0)))
