@@ -24,7 +24,8 @@ from tests.unit.registry.nets import saved_net
 GAME = "hex8_2p"
 PLAYED_S = 5.0  # since its first games
 LOST_MAX = 0.02  # of the policy targets: those of games in their first search
-OWN = ("node.disable_local_tasks=false", "node.spot=true", "jobs.memory_gb_max.selfplay=2")
+# Two cores on any host, because the champion's rating occupies one.
+OWN = ("node.disable_local_tasks=false", "node.cores=2", "node.spot=true", "jobs.memory_gb_max.selfplay=2")
 
 
 @pytest.fixture
