@@ -10,6 +10,7 @@ from ringrift_core.selfplay.shard_files import LEFTOVER_AGE_S
 from tests.tidy import ROOT
 
 KILLS = 20
+CONTROL_ATTEMPTS = 5  # on a slow disk, all kills of an attempt may miss the planted gap
 
 
 def killed_writers(folder: Path, *options: str) -> tuple[FolderCheckResult, list[str]]:
@@ -31,6 +32,6 @@ def test_a_shard_is_there_completely_or_not_at_all(tmp_path):
 
 
 def test_a_writer_that_does_not_write_whole_files_is_noticed(tmp_path):
-    check, _ = killed_writers(tmp_path, "planted")
-    faults = {verdict.fault for verdict in check.verdicts}
-    assert faults & {ShardFault.MANIFEST, ShardFault.TRUNCATED}
+    attempts = (killed_writers(tmp_path / str(number), "planted") for number in range(CONTROL_ATTEMPTS))
+    faults = (verdict.fault for check, _ in attempts for verdict in check.verdicts)
+    assert any(fault in {ShardFault.MANIFEST, ShardFault.TRUNCATED} for fault in faults)

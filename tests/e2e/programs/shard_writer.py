@@ -10,6 +10,7 @@ import sys
 import time
 from contextlib import nullcontext
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from unittest import mock
 
@@ -20,8 +21,7 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import write_shard
 from tests.support.builders.played_games import played_games, shard_metadata
 
-LIFE_S_MAX = 0.1  # a writer is killed after a random part of this, from its start; a write takes some milliseconds
-GAP_S = 0.03  # of the planted bug, so long that most kills fall into it
+GAP_S = 0.03  # of the planted bug, so long that many kills fall into it
 
 
 def write_in_halves(path: Path, content: bytes) -> None:
@@ -33,13 +33,10 @@ def write_in_halves(path: Path, content: bytes) -> None:
         file.write(content[len(content) // 2 :])
 
 
-def write_for_ever(folder: Path, games: list[PlayedGame], first: int) -> None:
-    """Write shards that all differ; a name is printed when its write has returned."""
-    number = first
-    while True:
-        written = write_shard(folder, [replace(game, number=number) for game in games], shard_metadata())
-        os.write(sys.stdout.fileno(), f"{written.name}\n".encode())
-        number += 1
+def write_and_acknowledge(folder: Path, games: list[PlayedGame], number: int) -> None:
+    """Write a shard that differs from all others, and print its name when the write has returned."""
+    written = write_shard(folder, [replace(game, number=number) for game in games], shard_metadata())
+    os.write(sys.stdout.fileno(), f"{written.name}\n".encode())
 
 
 def main(folder: Path, seed: int, kills: int) -> None:
@@ -49,14 +46,19 @@ def main(folder: Path, seed: int, kills: int) -> None:
     write_shard(folder / "warm", games, shard_metadata())
     for kill in range(kills):
         begun, begins = os.pipe()
+        forked_at = time.monotonic()
         writer = os.fork()
         if writer == 0:
+            numbers = count(kill << 20)
+            write_and_acknowledge(folder, games, next(numbers))
             os.write(begins, b".")
-            write_for_ever(folder, games, kill << 20)
-        os.read(begun, 1)  # on a busy machine it begins late
-        os.close(begun)
+            for number in numbers:
+                write_and_acknowledge(folder, games, number)
         os.close(begins)
-        time.sleep(LIFE_S_MAX * rng.random())
+        os.read(begun, 1)
+        os.close(begun)
+        # The first write sets the scale, so that the kills reach every part of a write on a busy machine too.
+        time.sleep((time.monotonic() - forked_at) * rng.random())
         os.kill(writer, signal.SIGKILL)
         _, status = os.waitpid(writer, 0)
         assert os.WIFSIGNALED(status), "the writer ended by itself"

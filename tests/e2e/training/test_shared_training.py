@@ -8,6 +8,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
+from ringrift_core.storage import walk_files
 from ringrift_core.training.diloco_files import CLOSED_FILE
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.e2e.training.test_moved_training import COMPUTES, TRAINS, journal, lose
@@ -47,9 +48,14 @@ def helpers(root: Path) -> list[str]:
     return re.findall(r"helped: .* helper (\w),", "".join(it.read_text() for it in root.glob("*/logs/jobs/training-*")))
 
 
+def training_files(root: Path) -> list[Path]:
+    """List the files of the training jobs. `Path.rglob` fails if a node removes a folder during the walk."""
+    return [path for job in root.glob("*/data/jobs/training-*") for path in walk_files(job)]
+
+
 def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: ProcessCluster, tmp_path: Path, hold):
     cluster.until(lambda _: cluster.request("a", path="/jobs?kind=helper&status=running").get("total") == 2)
-    cluster.until(lambda _: any(tmp_path.glob(f"*/data/jobs/training-*/**/{CLOSED_FILE}")))
+    cluster.until(lambda _: any(path.name == CLOSED_FILE for path in training_files(tmp_path)))
     hold.move_to(LOST_AT)
     cluster.until(lambda _: len({*helpers(tmp_path)}) == 2)
     stays, lost = sorted({*helpers(tmp_path)})
@@ -66,4 +72,4 @@ def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: Process
     assert losses[STEPS]["total"] < losses[min(losses)]["total"]
     cluster.until(lambda _: not NodeFolder(tmp_path / stays).job(jobs[stays]["id"]).exists())
     assert cluster.request(stays, path=f"/jobs/{jobs[stays]['id']}")["why"] == f"cancelled: {run.parent.name} has ended"
-    cluster.until(lambda _: not [*run.parent.rglob("*.weights")])
+    cluster.until(lambda _: not any(path.suffix == ".weights" for path in training_files(tmp_path)))
