@@ -5,6 +5,7 @@ the cores, a game may learn nothing during a pause. Its next gauntlet then also 
 """
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from itertools import islice
 from math import ceil
 
@@ -25,6 +26,14 @@ RECENT_JOBS = 200  # finished jobs of each kind that are counted
 GAUNTLET_COST_GAMES = 16
 CANARY_SHARE = 0.05  # of a game's cores
 CANARY_INTERVAL_S_MAX = 86_400.0
+
+
+@dataclass(frozen=True, slots=True)
+class LearningOwed:
+    """What a game must still learn before its next gauntlet."""
+
+    games: int = 0  # of selfplay, before the first gauntlet
+    core_s: float = 0.0  # of selfplay and training, before a later one
 
 
 def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
@@ -58,19 +67,26 @@ def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> floa
 
 
 def describe_learning_owed(state: ClusterState, settings: Settings, game: str, now: float) -> str:
-    """Describe what a game without a core of its own must learn before its next gauntlet, or return "" if nothing."""
+    """Describe what a game must learn before its next gauntlet, or return "" if nothing."""
+    owed = compute_learning_owed(state, settings, game, now)
+    if owed.games:
+        return f"{owed.games:,} more selfplay games"
+    return f"{ceil(owed.core_s / 60)} more core-minutes of selfplay and training" if owed.core_s else ""
+
+
+def compute_learning_owed(state: ClusterState, settings: Settings, game: str, now: float) -> LearningOwed:
+    """Compute what a game must learn before its next gauntlet. One with a core of its own owes nothing."""
     if not 0 < _cores_per_game(state, settings) < 1:
-        return ""
+        return LearningOwed()
     if any(member.is_rented for member in state.members.values()):
-        return ""  # the rental's proof and its spending rules wait for verdicts
+        return LearningOwed()  # the rental's proof and its spending rules wait for verdicts
     learner = state.learner(game)
     learning_per_match = 1 / gauntlet_time_share(state, game, settings.evaluation.time_share) - 1
 
     # The first gauntlet against an imported champion is paid in advance, or all games would begin with one.
     if learner.champion is not None and not any(state.jobs.finished_for_game(game, "gauntlet")):
         needed_games = round(learning_per_match * GAUNTLET_COST_GAMES * settings.evaluation.games)
-        missing_games = needed_games - learner.total_data.games
-        return f"{missing_games:,} more selfplay games" if missing_games > 0 else ""
+        return LearningOwed(games=max(0, needed_games - learner.total_data.games))
 
     # Matches add to the debt, and later learning pays it off. Earlier learning earns no credit.
     owed_s = 0.0
@@ -80,7 +96,7 @@ def describe_learning_owed(state: ClusterState, settings: Settings, game: str, n
             owed_s += learning_per_match * job.cores * min(MATCH_S_MAX, took_s)
         else:
             owed_s = max(0.0, owed_s - job.cores * took_s)
-    return f"{ceil(owed_s / 60)} more core-minutes of selfplay and training" if owed_s else ""
+    return LearningOwed(core_s=owed_s)
 
 
 def canary_interval_s(state: ClusterState, settings: Settings, game: str) -> float:

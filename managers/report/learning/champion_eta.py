@@ -110,6 +110,14 @@ class EtaEstimator:
         compile_time = NOW if compiled_share is None else self.guess.compile_time_left(compiled_share)
         return self.guess.selfplay_time(game, count).followed_by(compile_time)
 
+    def time_to_verdict(self, game: str, until_trained: TimeEstimate) -> TimeEstimate:
+        """Estimate the time until the end of the next gauntlet, given the time until the next candidate."""
+        until_started = until_trained
+        if self.guess is not None:
+            until_testable = until_trained.followed_by(self.guess.first_gauntlet_delay(game))
+            until_started = until_testable.in_parallel(self.guess.owed_learning_time(game, self.now))
+        return until_started.followed_by(self.typical_job_duration(game, "gauntlet"))
+
     def elapsed_s(self, job: Job) -> float:
         """Return how long a job has been running."""
         return 0.0 if job.started_at is None else max(0.0, self.now - job.started_at)
@@ -173,9 +181,6 @@ def _iter_milestones(
     learner = eta.state.learner(game)
     ordinal = "next" if learner.has_learning_started else "first"
     pass_rate = pass_probability(learner)
-    gauntlet_time = eta.typical_job_duration(game, "gauntlet")
-    if eta.guess is not None:
-        gauntlet_time = eta.guess.first_gauntlet_delay(game).followed_by(gauntlet_time)
     training = next(iter(eta.state.jobs.active_for_game(game, "training")), None)
     gauntlets = eta.state.jobs.active_for_game(game, "gauntlet")
     gauntlet = next((job for job in gauntlets if not is_dry_run_gauntlet(job.task)), None)
@@ -183,7 +188,7 @@ def _iter_milestones(
     if training is not None:
         until_trained = eta.time_left(training)
         yield _build_milestone("candidate", f"{ordinal} candidate", until_trained)
-        yield _build_milestone("verdict", "gauntlet result", until_trained.followed_by(gauntlet_time), pass_rate)
+        yield _build_milestone("verdict", "gauntlet result", eta.time_to_verdict(game, until_trained), pass_rate)
         return
 
     until_evaluated = NOW
@@ -200,7 +205,7 @@ def _iter_milestones(
     yield _build_milestone("training", f"{ordinal} training starts", until_training)
     yield _build_milestone("candidate", f"{ordinal} candidate", until_trained)
     if gauntlet is None:
-        yield _build_milestone("verdict", "gauntlet result", until_trained.followed_by(gauntlet_time), pass_rate)
+        yield _build_milestone("verdict", "gauntlet result", eta.time_to_verdict(game, until_trained), pass_rate)
 
 
 def pass_probability(learner: Learner) -> float | None:

@@ -6,9 +6,11 @@ cells.
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from operator import add
 from statistics import median
 
+from managers.deciders.learning.evaluation_budget import compute_learning_owed
 from managers.deciders.learning.pacing import BATCH_MIN, PASSES, RUN_OVERHEAD_S
 from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME
 from managers.deciders.learning.young_loop import count_samples_until_first_test
@@ -114,14 +116,24 @@ class FallbackDurationModel:
         samples = count_samples_until_first_test(self.state, self.settings, game)
         if not samples:
             return NOW
-        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
         selfplay_s = samples / PASSES / SAMPLES_PER_GAME * scale_cost_to_board_size(game, NET_GAME)
         training_s = samples / BATCH_MIN * scale_cost_to_board_size(game, STEP)
-        return self._with_uncertainty((selfplay_s + training_s) * len(self.settings.active_games) / max(1, cores))
+        return self._time_on_shared_cores(selfplay_s + training_s)
+
+    def owed_learning_time(self, game: str, now: float) -> TimeEstimate:
+        """Estimate for how long a game that takes turns on the cores must learn before its next gauntlet."""
+        owed = compute_learning_owed(self.state, self.settings, game, now)
+        core_s = owed.core_s + owed.games * scale_cost_to_board_size(game, NET_GAME)
+        return self._time_on_shared_cores(core_s) if core_s else NOW
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
+
+    def _time_on_shared_cores(self, core_s: float) -> TimeEstimate:
+        """Estimate how long one game takes to get this many core-seconds, if all games get equal shares."""
+        cores = sum(member.cores for member in self.state.members.values() if not member.draining)
+        return self._with_uncertainty(core_s * len(self.settings.active_games) / max(1, cores))
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):
@@ -139,6 +151,8 @@ class FallbackDurationModel:
         training = self.settings.training
         has_net = self.state.learner(game).player is not None
         steps = training.steps if has_net else training.bootstrap_steps
+        if steps == "auto" and training.sample_threshold is not None:
+            return round(PASSES * training.sample_threshold / BATCH_MIN)
         if steps == "auto" or not steps:
             return USUAL_STEPS
         return steps
@@ -150,6 +164,7 @@ class FallbackDurationModel:
         return TimeEstimate(RUN_OVERHEAD_S + seconds, low_s, SLOWER * (RUN_OVERHEAD_S + seconds))
 
 
+@cache
 def scale_cost_to_board_size(game: str, cost: tuple[float, float]) -> float:
     """Scale a cost that was measured on square8 to a game's board, and return it in seconds."""
     seconds, power = cost

@@ -4,6 +4,8 @@ import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, predict_milestones
+from managers.report.learning.durations import FallbackDurationModel
 from ringrift_core.config.loading import load_settings
 from tests.support.builders.cluster_state import (
     GAME,
@@ -56,6 +58,29 @@ def test_a_game_that_shares_its_core_learns_for_three_times_as_long_as_its_last_
     cluster.start_selfplay()
     cluster.advance(0.5 * HOUR_S)
     assert decide_gauntlets(cluster).commands
+
+
+def predict_seconds(cluster, **training):
+    model = FallbackDurationModel(cluster.state, build_settings(*GAMES, training=training))
+    milestones = predict_milestones(EtaEstimator(cluster.state, cluster.now, guess=model), GAME, 0, SelfplayRate())
+    return {milestone.what: milestone.in_s for milestone in milestones}
+
+
+def test_the_predicted_verdict_includes_the_wait_during_which_other_games_have_the_cores():
+    cluster = cluster_after_gauntlet(cores=2, took_s=2400)
+    assert predict_seconds(cluster)["verdict"] == pytest.approx(3 * HOUR_S + 2400, rel=0.01)
+
+
+def test_the_first_predicted_verdict_comes_closer_as_selfplay_pays_for_it():
+    cluster = cluster_with_imported_champion(cores=2)
+    before = predict_seconds(cluster, steps=100)["verdict"]
+    cluster.count_games(2400)
+    assert predict_seconds(cluster, steps=100)["verdict"] < before - 600
+
+
+def test_a_run_that_waits_for_samples_is_predicted_to_draw_each_twice():
+    cluster = cluster_with_imported_champion(cores=2)
+    assert predict_seconds(cluster, trigger_threshold_samples=25_600) == predict_seconds(cluster, steps=200)
 
 
 def test_a_gauntlet_during_which_the_machine_slept_does_not_block_tests_for_days():
