@@ -197,7 +197,7 @@ class LocalCluster:
             if child.pid is not None:
                 await poller.poll()
 
-        await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
+        await every(poller.interval_s, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
     async def _refresh_display(self, beat: Beat) -> None:
         async def draw() -> None:

@@ -1,4 +1,4 @@
-"""Polls the status of the nodes of a local cluster over HTTP, once a second; responses are bounded in time and size."""
+"""Polls the status of the nodes of a local cluster over HTTP; responses are bounded in time and size."""
 
 import asyncio
 
@@ -11,6 +11,7 @@ from p2p.transport.client.failure_reasons import describe_client_error
 from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 
 POLL_S = 1.0
+POLL_S_PER_GAME = 0.4  # a status costs more with every game, and nodes build it on the cores that learn
 TIMEOUT_S = 2.0
 LIMITS = aiohttp.ClientTimeout(total=TIMEOUT_S)
 RESPONSE_BYTES_MAX = 1 << 20
@@ -25,6 +26,11 @@ class StatusPoller:
         self._http = http
         self.status: NodeStatus | None = None
         self.silence_reason = "not asked yet"
+
+    def interval_s(self) -> float:
+        """Return the time between two polls."""
+        games = 0 if self.status is None else len(self.status.games)
+        return max(POLL_S, POLL_S_PER_GAME * games)
 
     async def poll(self) -> None:
         """Poll the node; a missing or bad response is recorded in `silence_reason` and raises nothing."""
