@@ -209,22 +209,26 @@ class ModelReplicator:
             else:
                 await self._fetch_result_file(file, others)
         except (FetchError, StorageError) as error:
+            is_routine = isinstance(error, FetchError) and self._may_be_unlisted(file)
             self._paused[file] = self._pause_passes(file)
             self._problems[file] = str(error)
             if file.kind == "net" and isinstance(error, FetchError):  # else the fault is this node's
                 self._record_failure(file.name)
             self.passes.record_problem(str(error))
-            logger.warning("MODEL_SYNC: %s", error)
+            logger.log(logging.INFO if is_routine else logging.WARNING, "MODEL_SYNC: %s", error)
             return False
         logger.info("MODEL_SYNC: received %s %s of %s from another node", file.kind, file.name[:16], file.game)
         return True
 
+    def _may_be_unlisted(self, file: MissingFile) -> bool:
+        """Whether this is the first try for a result, which its node lists only a moment after reporting it."""
+        return file.kind != "net" and file not in self._problems
+
     def _pause_passes(self, file: MissingFile) -> int:
         """Return for how many passes a file is skipped after its fetch has failed."""
-        is_repeated = file in self._problems
-        if file.kind != "net" and not is_repeated:
-            return 1  # a node lists a result a moment after it has reported it, and a promotion is waiting
-        if file.is_archival and is_repeated:
+        if self._may_be_unlisted(file):
+            return 1  # a promotion is waiting
+        if file.is_archival and file in self._problems:
             return ARCHIVE_PAUSE_PASSES
         return EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES
 
