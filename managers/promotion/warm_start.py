@@ -9,13 +9,14 @@ from contextlib import suppress
 
 from managers.deciders.learning import starting_net
 from managers.deciders.learning.evaluation_budget import describe_learning_owed
-from managers.deciders.learning.promotion_controller import count_recent_promotions
+from managers.deciders.learning.promotion_controller import count_recent_promotions, passed_nets
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
 from managers.promotion.records import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
+from managers.state.cluster_state import ClusterState
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.adopted_nets import BundledNet
@@ -113,7 +114,10 @@ class WarmStarter:
         daily_limit = promotion.max_promotions_per_day
         if daily_limit is not None and count_recent_promotions(learner, state.now) >= daily_limit:
             return False
-        if describe_learning_owed(state, settings, game, state.now):
+        if state.jobs.active_for_game(game, "gauntlet") or passed_nets(learner):
+            return False  # a promotion would cancel the adapted net's gauntlet
+        # The loop's own gauntlet starts as soon as nothing is owed, so an attempt cannot always wait for that.
+        if describe_learning_owed(state, settings, game, state.now) and not _follows_loop_gauntlet(state, game):
             return False
         return promotion.auto_promote and not promotion.skip_gauntlet
 
@@ -126,3 +130,9 @@ class WarmStarter:
             return
         self._ready[game] = PromotionRequest.from_key(key, model_path_for_digest(net.sha256))
         logger.info("%s will continue from the champion of %s if that net passes its gauntlet", game, source_game)
+
+
+def _follows_loop_gauntlet(state: ClusterState, game: str) -> bool:
+    """Whether the game's latest gauntlet was queued by the loop, and not for a submitted net."""
+    job = next(state.jobs.finished_for_game(game, "gauntlet"), None)
+    return job is not None and job.task.kind == "gauntlet" and not job.task.form.asked

@@ -11,13 +11,13 @@ from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter, model_path_for_digest
 from managers.promotion.warm_start import WarmStarter
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import HaltAll
+from managers.state.commands import HaltAll, QueueGauntlet
 from managers.state.ports import BusyError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.builders.cluster_state import START, StateBuilder
+from tests.support.builders.cluster_state import GATE, START, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.learning.test_related_nets import crowned, with_outpaced_game
 
@@ -101,5 +101,23 @@ def test_later_attempts_respect_the_time_share_of_gauntlets(tmp_path, monkeypatc
     monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
     cluster = with_outpaced_game()
     cluster.join(cores=cores, session=2)
-    cluster.finish_gauntlet(cluster.add_candidate("b" * 64, "hexagonal_2p"), "failed", took_s=2400)
+    cluster.train_net("b" * 64, "hexagonal_2p")
+    submitted = QueueGauntlet(
+        game="hexagonal_2p", candidate="b" * 64, seed=1, form=GATE.model_copy(update={"asked": True})
+    )
+    cluster.finish_gauntlet(cluster.do(submitted).job, "failed", took_s=2400)
+    assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts
+
+
+@pytest.mark.parametrize("cores", [1, 2])
+@pytest.mark.parametrize(("verdict", "attempts"), [(None, 0), ("passed", 0), ("failed", 1)])
+def test_an_attempt_follows_the_gauntlet_and_promotion_of_the_games_own_net(
+    tmp_path, monkeypatch, cores, verdict, attempts
+):
+    monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
+    cluster = with_outpaced_game()
+    cluster.join(cores=cores, session=2)
+    gauntlet = cluster.add_candidate("b" * 64, "hexagonal_2p")
+    if verdict is not None:
+        cluster.finish_gauntlet(gauntlet, verdict, took_s=2400)
     assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts
