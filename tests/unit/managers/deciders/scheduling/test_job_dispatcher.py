@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.scheduling.job_dispatcher import RETURNS_MAX, Dispatcher, aged_priority
+from managers.deciders.scheduling.job_dispatcher import RETURN_WAIT_S, RETURNS_MAX, Dispatcher, aged_priority
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
 from managers.state.records.ladder_ratings import RatingTask
@@ -74,7 +74,9 @@ def interrupt_on_b(kind: str, restarts: int) -> tuple[StateBuilder, str]:
 def test_an_interrupted_match_returns_to_the_node_that_has_its_games_if_that_is_fit(kind):
     cluster, job = interrupt_on_b(kind, restarts=1)
     assert decide(cluster) == [f"+{job} b"]
-    assert decide(cluster, {"b": "silent"}) == [f"+{job} a"]
+    assert decide(cluster, {"b": "no heartbeat yet"}) == []
+    cluster.advance(RETURN_WAIT_S)
+    assert decide(cluster, {"b": "no heartbeat yet"}) == [f"+{job} a"]
 
 
 def test_a_match_does_not_keep_returning_to_a_node_that_crashes():
