@@ -111,8 +111,9 @@ def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | N
 def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, str]]:
     """List the configurations and digests of the champions that are worth adapting to `game`, the best first.
 
-    A game that has had no net takes any champion. Later, a champion must have clearly outpaced the game's own. A larger
-    board changes less than another player does, so the nearest number of players comes first.
+    A game that has had no net takes any champion. Later, a champion must have clearly outpaced the game's own, and must
+    not come from more players. A larger board changes less than another player does, so the nearest number of players
+    comes first.
     """
     learner = state.learner(game)
     if _has_pending_import(learner):
@@ -125,7 +126,9 @@ def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, st
         if source.game == game or source.champion is None or not _has_same_board_shape(source_key, key):
             continue
         champion = source.nets[source.champion]
-        is_promising = not learner.has_learning_started or _has_outpaced(source, champion, learner)
+        is_promising = not learner.has_learning_started or (
+            source_key.players <= key.players and _has_outpaced(source, champion, learner)
+        )
         if is_promising and can_serve(game, champion.arch):
             distances[source.game, champion.sha256] = abs(source_key.players - key.players), -champion.samples_total
     return sorted(distances, key=distances.__getitem__)

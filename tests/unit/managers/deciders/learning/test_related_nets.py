@@ -63,6 +63,14 @@ def test_a_related_champion_is_tried_again_only_once_it_is_clearly_stronger():
     assert find_related_champion(cluster.state, "hexagonal_2p") == ("hex8_2p", stronger)
 
 
+def test_a_trained_game_tries_no_champion_of_more_players():
+    cluster = StateBuilder("a")
+    for game, elo in ("hex8_2p", 1500), ("hex8_4p", 1600), ("hex8_3p", 2000), ("hex8_3p", 2200):
+        add_rated_champion(cluster, game, elo)
+    assert find_related_champion(cluster.state, "hex8_2p") is None
+    assert find_related_champion(cluster.state, "hex8_4p") == ("hex8_3p", digest(2200))
+
+
 def test_games_that_gain_equally_exchange_no_nets():
     cluster = with_outpaced_game()
     add_rated_champion(cluster, "hexagonal_2p", 1700)
