@@ -28,7 +28,7 @@ from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.evaluation.ratings.joint_fit import ANCHOR_ELO
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
-from ringrift_core.players.ladder import DEEP_RUNG, LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
+from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
 from ringrift_core.players.names import NOISY_EXPERTS
 
 RESULTS_FILE = Path(__file__).parents[1] / "docs" / "learning" / "ladder.jsonl"
@@ -76,7 +76,7 @@ def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
     """The matches of a game: player, opponent and number of games."""
     pairs = [*EXPERT_PAIRS, *LEVEL_PAIRS]
     if key.board_type in SMALL_BOARDS:
-        pairs += pairwise([DEEP_RUNG, REFERENCE, *lower_rungs(key), NO_NET])
+        pairs += pairwise(["expert-v2:256", REFERENCE, *lower_rungs(key), NO_NET])
         pairs.append((REFERENCE, NO_NET))
         games = 500 if key.players == 2 else 180
     else:
@@ -140,7 +140,7 @@ def fit_distances(results: Sequence[PairResult], players: int) -> dict[str, tupl
 
 def format_lines(key: ConfigKey, distances: dict[str, tuple[float, float]], reference_elo: float) -> dict[str, str]:
     """The table's line for each player, the weakest first."""
-    rungs = {DEEP_RUNG, REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
+    rungs = {"expert-v2:256", REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
     return {
         name: f"{key},{name},{reference_elo + distance:.0f},{margin:.0f},{'yes' if name in rungs else 'no'}\n"
         for name, (distance, margin) in sorted(distances.items(), key=lambda item: item[1])

@@ -25,7 +25,7 @@ from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.lifecycle import EmitReport, JobStopped, make_raise_if_stopped
 from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.factory import Agent, load_agent
-from ringrift_core.players.ladder import LADDER_SEARCH, games_against, ladder_rungs
+from ringrift_core.players.ladder import LADDER_SEARCH, ladder_rungs
 from ringrift_core.players.names import NET_SIMS, NEWEST_EXPERT
 from ringrift_core.storage import make_writable_folder
 
@@ -127,7 +127,7 @@ class _RatingMatches:
     def _create_series(self, opponent: str) -> MatchSeries:
         agent = _load_agent(self._spec, opponent)
         seed = [self._spec.seed, *agent.identity.id.encode()]
-        blocks = -(-games_against(opponent, self._spec.games) // self._players)  # rounded up
+        blocks = -(-self._spec.games // self._players)  # rounded up
         openings = self._book.draw(blocks, seed)
         return MatchSeries(agent.identity.id, self._model, agent, self._book, openings, seed, self._hooks)
 

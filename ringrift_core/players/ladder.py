@@ -7,7 +7,6 @@ stored ratings refer to it (docs/design/evaluation.md).
 import csv
 from collections.abc import Mapping
 from dataclasses import dataclass
-from math import ceil
 from pathlib import Path
 
 from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT
@@ -15,8 +14,6 @@ from ringrift_core.players.names import EXPERT_V2, NET_SIMS, NEWEST_EXPERT
 TABLE_FILE = Path(__file__).with_name("ladder.csv")
 LADDER_SEARCH = 2  # the search version of all rungs and rated nets
 REFERENCE = f"{EXPERT_V2}:{NET_SIMS}"  # the player whose Elo defines the scale, and so has no error
-DEEP_RUNG_SIMS = 256
-DEEP_RUNG = f"{EXPERT_V2}:{DEEP_RUNG_SIMS}"  # the only rung that searches more deeply than a rated net
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,15 +36,6 @@ def _read_table() -> Mapping[str, Mapping[str, RatedPlayer]]:
 
 RATED_PLAYERS = _read_table()  # by game and name
 EXPERT_ELOS = {game: players[f"{NEWEST_EXPERT}:{NET_SIMS}"].elo for game, players in RATED_PLAYERS.items()}
-
-
-def games_against(opponent: str, games: int) -> int:
-    """Return the length of a rating match, given the usual one.
-
-    DEEP_RUNG gets as many simulations in all as another opponent. More games would take most of a rating's time, and
-    add little precision, because the rung's own Elo is uncertain.
-    """
-    return ceil(games * NET_SIMS / DEEP_RUNG_SIMS) if opponent == DEEP_RUNG else games
 
 
 def ladder_rungs(game: str) -> list[RatedPlayer]:

@@ -11,7 +11,6 @@ from ringrift_core.evaluation.confidence_intervals import Z, design_effect
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, elo_to_win_rate, win_rate_to_elo
 from ringrift_core.evaluation.matches.significance import count_games, count_wins
 from ringrift_core.evaluation.ratings.estimates import EloBound, EloEstimate
-from ringrift_core.players.ladder import games_against
 
 # The largest Elo gap that a match can measure. Above an 85 % win rate, the result depends on how the weaker side loses
 # rather than on the gap.
@@ -50,15 +49,14 @@ class Score:
 def rate_against_nearest(
     opponents: Mapping[str, EloEstimate], first: str, games: int, play_more: Callable[[str], Sequence[int]]
 ) -> EloEstimate:
-    """Play `first`, and then the opponents nearest to the running estimate, until each has had its `games_against`.
+    """Play `first`, and then the opponents nearest to the running estimate, until each has had `games` games.
 
     `play_more` plays a chunk against an opponent, and returns the block counts of all games against it. The estimate is
     updated after each chunk, so choosing an opponent from a wrong estimate costs only one chunk.
     """
     scores: dict[str, Score] = {}
-    lengths = {name: games_against(name, games) for name in opponents}
     wanted = [first]
-    while missing := [name for name in wanted if name not in scores or scores[name].games < lengths[name]]:
+    while missing := [name for name in wanted if name not in scores or scores[name].games < games]:
         opponent = missing[0]
         scores[opponent] = Score(opponents[opponent], play_more(opponent))
         estimate = _likeliest_elo(list(scores.values()))

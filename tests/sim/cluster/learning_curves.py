@@ -18,7 +18,7 @@ from ringrift_core.evaluation.ratings.estimates import BundledNetResult, EloEsti
 from ringrift_core.evaluation.ratings.performance import rate_against_nearest
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
-from ringrift_core.players.ladder import EXPERT_ELOS, games_against, ladder_rungs
+from ringrift_core.players.ladder import EXPERT_ELOS, ladder_rungs
 from ringrift_core.players.names import NET_SIMS
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
@@ -111,7 +111,7 @@ class CurveStrengths(HiddenStrengths):
         def play(opponent: str) -> list[int]:
             opponent_elo = self.elo.get(opponent, opponents[opponent].elo)
             share = elo_to_win_rate(self.elo[task.model] - opponent_elo, players)
-            wins_by_block = rng.binomial(players, share, size=-(-games_against(opponent, task.games) // players))
+            wins_by_block = rng.binomial(players, share, size=-(-task.games // players))
             matches[opponent] = np.bincount(wins_by_block, minlength=players + 1).tolist()
             return matches[opponent]
 

@@ -13,7 +13,7 @@ from ringrift_core.evaluation.gate.verification import check_match
 from ringrift_core.evaluation.matches.match_file import read_rated_matches
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
-from ringrift_core.players.ladder import DEEP_RUNG, REFERENCE, ladder_rungs
+from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
 from tests.support.builders.cluster_state import A, B, StateBuilder
 
@@ -55,13 +55,6 @@ def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
     monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [reference])
     _, spec = prepare(tmp_path, links=(RatingLink(sha256=B, elo=reference.elo, margin=10_000),))
     assert play(spec)["margin"] > 5000
-
-
-def test_the_rung_with_four_times_the_simulations_plays_a_quarter_of_the_games(tmp_path, monkeypatch):
-    rungs = [rung for rung in ladder_rungs(GAME) if rung.name in {REFERENCE, DEEP_RUNG}]
-    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: rungs)
-    _, spec = prepare(tmp_path, games=6)
-    assert {match["name"]: match["games"] for match in play(spec)["matches"]} == {REFERENCE: 6, DEEP_RUNG: 2}
 
 
 def test_an_unknown_bundled_net_is_refused(tmp_path):
