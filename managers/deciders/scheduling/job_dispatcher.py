@@ -3,7 +3,7 @@
 Jobs are placed by priority, which rises while they wait. NodeSelector ranks the nodes, and a job goes to the best one
 that it fits. A job that uses a net goes to a free GPU slot first; selfplay by the heuristic leaves a core free for
 each free GPU slot while there are other cores. A job that ran out of memory on one node goes to another one that has
-enough, if there is one.
+enough, if there is one. An interrupted gauntlet or rating prefers the node that has its games.
 
 Selfplay keeps a share of every node's cores, except against canaries, which are short, and against a training run while
 a gauntlet is running, since training starts only after new games. A job that finds no free core preempts the smallest
@@ -53,6 +53,8 @@ AGEING_S = 600.0  # after this wait, a job's priority has risen by AGEING, and s
 AGEING = 10
 PINNED_WAIT_S = 600.0  # how long a pinned job waits for its node to restart or to finish other work
 FILLERS = frozenset({"selfplay", "part"})  # these kinds use only spare cores, so their waiting is not reported
+RETURNS_MAX = 3  # after more losses, a match no longer prefers the node with its games, which may keep crashing
+RETURN_WAIT_S = 15.0  # after that node has restarted, the match waits this long for its first heartbeat
 NODES_MAX = 5  # most nodes that one message lists
 HAS_CAPACITY = "has capacity; the job will start within a second"
 NO_UNFIT: Mapping[str, str] = MappingProxyType({})
@@ -233,6 +235,8 @@ class JobPlacer:
         """
         if job.pinned_node is not None:
             return self._place_pinned(job, job.pinned_node, now)
+        if self._awaits_journal_node(job, now):
+            return []
 
         oom_node = self._last_oom_node(job, now)
         if job.kind == "selfplay":
@@ -254,6 +258,11 @@ class JobPlacer:
             self._reserve_nodes(job, now)
 
         return []
+
+    def _awaits_journal_node(self, job: Job, now: float) -> bool:
+        """Whether the node with a match's games has just restarted, and takes no jobs yet."""
+        member = self._state.members.get(_preferred_journal_node(job) or "")
+        return member is not None and member.node not in self._free and now - member.joined_at < RETURN_WAIT_S
 
     def _reserve_nodes(self, job: Job, now: float) -> None:
         """Keep later jobs off the nodes that could run this one, so that it does not starve."""
@@ -398,7 +407,7 @@ class JobPlacer:
         return None
 
     def _rerank_nodes(self, job: Job, ranked: Sequence[RankedNode], with_gpu: Set[str]) -> Sequence[RankedNode]:
-        """Demote the nodes that would have to download the job's nets, or would make training slower.
+        """Demote the nodes that would have to download the job's nets or repeat its games, or would slow training.
 
         A node with a free GPU still comes before all nodes without one.
         """
@@ -411,7 +420,8 @@ class JobPlacer:
         unproven = self._unproven_rentals(job)
         trainers = find_dedicated_trainers(self._state, self._settings)
         too_small = {node for node, free in self._free.items() if free.member.cores < job.cores}
-        is_demoting = other_game_rentals or busy_gpu_nodes or unproven or trainers or too_small
+        journal_node = _preferred_journal_node(job)
+        is_demoting = other_game_rentals or busy_gpu_nodes or unproven or trainers or too_small or journal_node
         if not is_demoting and len(set(rank_counts.values())) <= 1:
             return ranked
 
@@ -424,6 +434,7 @@ class JobPlacer:
                 node not in with_gpu,
                 node in busy_gpu_nodes,
                 node not in unproven,
+                node != journal_node,
                 node in other_game_rentals,
                 -ranks,
                 -local_ranks,
@@ -484,6 +495,10 @@ class JobPlacer:
             steps = deque((capacity, suited) for suited in (True, False) for capacity in self._ranked[ranking_key])
             self._queues[queue_key] = SelfplayNodeFillOrder(steps)
         return self._queues[queue_key]
+
+
+def _preferred_journal_node(job: Job) -> str | None:
+    return job.journal_node if not job.attempts and job.losses <= RETURNS_MAX else None
 
 
 def _can_accept(capacity: FreeCapacity, suited: bool, job: Job) -> bool:  # noqa: FBT001 - a queue's item

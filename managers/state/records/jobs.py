@@ -24,6 +24,7 @@ from ringrift_core.config.field_types import NetSize
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended
 LOSSES_MAX = 20  # a job that has lost more nodes than this is given up, because it may be what kills them
+JOURNALED_KINDS = frozenset({"gauntlet", "rating"})  # they resume from a journal of games that only their node has
 # Field values that clear why a job's previous attempt ended.
 NO_REASON = {"reason": "", "cause": None, "exhausted_node": None}
 
@@ -90,6 +91,7 @@ class Job(StateRecord):
     # What a training job has measured in its present assignment.
     pace: SoloTrainingTime | None = field_added_in_schema(2, None)
     pinned_node: Name | None = field_added_in_schema(2, None)  # the only node that may run it, at a user's request
+    journal_node: Name | None = field_added_in_schema(3, None)  # where a job of JOURNALED_KINDS last started
 
     @property
     def kind(self) -> str:
@@ -205,12 +207,13 @@ def assign(jobs: JobTable, job: str, *, node: str, session: int, fence: int, now
     return _update_job(jobs, record, status=JobStatus.LEASED, node=node, session=session, fence=fence, **NO_REASON)
 
 
-def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
+def start(jobs: JobTable, job: str, fence: int, now: float, schema: int = 1) -> JobTable:
     """Mark a leased job as running."""
     record = require_assigned(jobs, job, fence)
     if record.status is not JobStatus.LEASED:
         raise CommandRefused(RefusalCode.JOB_NOT_LEASED, job=job, status=record.status)
-    return _update_job(jobs, record, status=JobStatus.RUNNING, started_at=now)
+    journal_node = record.node if schema >= 3 and record.kind in JOURNALED_KINDS else None
+    return _update_job(jobs, record, status=JobStatus.RUNNING, started_at=now, journal_node=journal_node)
 
 
 def record_solo_time(jobs: JobTable, job: str, fence: int, pace: SoloTrainingTime) -> JobTable:
@@ -331,7 +334,7 @@ def _update_job(jobs: JobTable, job: Job, **changes: object) -> JobTable:
 
 
 def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **changes: object) -> JobTable:
-    ended = job.model_copy(update={"status": status, "ended_at": now, **NO_REASON, **changes})
+    ended = job.model_copy(update={"status": status, "ended_at": now, "journal_node": None, **NO_REASON, **changes})
     active = jobs.active.copy()
     del active[job.id]
     finished = append_bounded(jobs.finished, job.id, ended, FINISHED_MAX)

@@ -180,7 +180,8 @@ def _assign_job(change: WorkingState, payload: commands.Assign) -> None:
 
 
 def _start_job(change: WorkingState, payload: commands.MarkJobStarted) -> None:
-    change.update(jobs=queue.start(change.state.jobs, payload.job, payload.fence, change.now))
+    state = change.state
+    change.update(jobs=queue.start(state.jobs, payload.job, payload.fence, change.now, state.schema_version))
     _add_job_transition(change, TransitionKind.JOB_STARTED, payload.job)
 
 

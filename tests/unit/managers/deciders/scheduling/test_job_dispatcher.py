@@ -4,9 +4,10 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.scheduling.job_dispatcher import Dispatcher, aged_priority
+from managers.deciders.scheduling.job_dispatcher import RETURN_WAIT_S, RETURNS_MAX, Dispatcher, aged_priority
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
+from managers.state.records.ladder_ratings import RatingTask
 from managers.state.records.tasks import CanaryTask
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
@@ -51,6 +52,36 @@ def nodes(*cores: int) -> StateBuilder:
 
 
 # ---- who gets what ----
+
+
+def interrupt_on_b(kind: str, restarts: int) -> tuple[StateBuilder, str]:
+    """Return a cluster whose match was running each time that node b restarted. Node a ranks higher."""
+    cluster = nodes(1, 1)
+    cluster.force_promote(A)
+    if kind == "gauntlet":
+        job = cluster.add_candidate(B)
+    else:
+        task = RatingTask(game=GAME, model=A, bundled="expert-v2", games=200, no_net_baseline=False, seed=1)
+        job = cluster.enqueue(task)
+    cluster.advance(3600)  # the node that trained the net may test it by now
+    for session in range(2, 2 + restarts):
+        cluster.start_job(job, "b")
+        cluster.join("b", 1, session)
+    return cluster, job
+
+
+@pytest.mark.parametrize("kind", ["gauntlet", "rating"])
+def test_an_interrupted_match_returns_to_the_node_that_has_its_games_if_that_is_fit(kind):
+    cluster, job = interrupt_on_b(kind, restarts=1)
+    assert decide(cluster) == [f"+{job} b"]
+    assert decide(cluster, {"b": "no heartbeat yet"}) == []
+    cluster.advance(RETURN_WAIT_S)
+    assert decide(cluster, {"b": "no heartbeat yet"}) == [f"+{job} a"]
+
+
+def test_a_match_does_not_keep_returning_to_a_node_that_crashes():
+    cluster, job = interrupt_on_b("rating", restarts=RETURNS_MAX + 1)
+    assert decide(cluster) == [f"+{job} a"]
 
 
 def test_a_job_goes_to_a_node_with_a_free_core():
