@@ -298,6 +298,7 @@ class SimProposer:
         self._queue: list[tuple[CommandPayload, Callable[[CommandResult], None]]] = []
         self._asking = False
         self.ended = False  # nobody asks any more; what was sent may still arrive
+        self.is_fenced = False  # a new leader has begun its epoch, so the state would refuse what still arrives
 
     @property
     def busy(self) -> bool:
@@ -326,6 +327,8 @@ class SimProposer:
         self._sim.after(float(self._sim.rng.uniform(*self._sim.plan.write_s)), lambda: self._arrive(content))
 
     def _arrive(self, content: bytes) -> None:
+        if self.is_fenced:
+            return
         sim, rng = self._sim, self._sim.rng
         lost = rng.random() if sim.faulty else 1.0
         share = sim.plan.faults.lost_share
@@ -356,14 +359,17 @@ class SimLeader:
         self._due: dict[str, float] = {}
         self._machines: Mapping[str, ReportedCapacity] = {}  # as their heartbeats say
         self._settled: dict[str, tuple[object, float]] = {}
+        self._clients: dict[str, SimProposer] = {}
+        self._former_clients: list[SimProposer] = []
         self.restart()
 
     def restart(self) -> None:
-        """All that it remembers is gone; what was asked for may or may not arrive."""
+        """All that it remembers is gone; what was asked for may arrive until the new leader first decides."""
         sim, settings = self._sim, self._sim.settings
         self._life += 1
-        for client in getattr(self, "_clients", {}).values():
+        for client in self._clients.values():
             client.ended = True
+            self._former_clients.append(client)
         scheduler = SelfplayScheduler(settings)
         populator = QueuePopulator(settings, scheduler)
         self._silence = ContactTracker(standstill_s=2 * max(LOOK_S, sim.plan.round_s))
@@ -415,6 +421,8 @@ class SimLeader:
     def _look(self, name: str, life: int, due: float) -> None:
         if life != self._life or self._due[name] != due:
             return  # another life, or another look comes sooner
+        while self._former_clients:
+            self._former_clients.pop().is_fenced = True
         plan = self._sim.plan
         delay_s = plan.polled_s.get(name, LOOK_S)
         if plan.round_s:
