@@ -288,8 +288,10 @@ def test_a_gauntlet_that_is_not_listed_yet_is_requested_again_in_the_next_pass(t
         world.mesh.cluster.train_and_gate(digest(7), result="a" * 16)
         for _ in range(3):
             await world["n2"].exchange.models.fetch_missing()
-        assert caplog.text.count(f"gauntlet {'a' * 16} of") == 2
+        attempts = [record for record in caplog.records if f"gauntlet {'a' * 16} of" in record.getMessage()]
+        assert [record.levelname for record in attempts] == ["INFO", "WARNING"]
 
+    caplog.set_level("INFO", logger="p2p.exchange.replication.model_sync")
     run(tmp_path, test)
 
 
