@@ -174,6 +174,9 @@ class LoopKiller:
         came = self._instant(life, instant, asked.patience_s)
         self.await_(life, lambda _names: False, moment_s)
         children = self._marks.of(str(life.number))
+        if victim == "frozen":  # not the short-lived helpers that libraries start while a job imports them
+            direct_children = psutil.Process(life.pid).children()
+            children = [child for child in children if child in direct_children]
         child = children[int(rng.integers(len(children)))] if children else None
         victim = victim if child is not None else "loop"
         known = len(self.faults)
