@@ -16,7 +16,6 @@ from managers.promotion.records import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState
 from managers.state.leadership_claim import Leadership
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.adopted_nets import BundledNet
@@ -97,7 +96,7 @@ class WarmStarter:
             if game in self._ready or not self._may_submit_related(game):
                 continue
             for source_game, champion in starting_net.list_related_champions(self._source.state, game):
-                if self._tried.get((game, source_game)) != champion:
+                if self._tried.get((game, source_game)) != champion and self._has_time_for_gauntlet(game, source_game):
                     self._tried[game, source_game] = champion
                     await self._adapt_champion(game, source_game, champion)
                     return
@@ -116,10 +115,20 @@ class WarmStarter:
             return False
         if state.jobs.active_for_game(game, "gauntlet") or passed_nets(learner):
             return False  # a promotion would cancel the adapted net's gauntlet
-        # The loop's own gauntlet starts as soon as nothing is owed, so an attempt cannot always wait for that.
-        if describe_learning_owed(state, settings, game, state.now) and not _follows_loop_gauntlet(state, game):
-            return False
         return promotion.auto_promote and not promotion.skip_gauntlet
+
+    def _has_time_for_gauntlet(self, game: str, source_game: str) -> bool:
+        """Whether the budget for matches allows testing the champion of `source_game` now."""
+        state = self._source.state
+        is_learning = state.learner(game).has_learning_started
+        if not is_learning or not describe_learning_owed(state, self._settings.current, game, state.now):
+            return True
+        latest = next(state.jobs.finished_for_game(game, "gauntlet"), None)
+        if latest is None:
+            # A champion of as many players is likely to pass, and would discard whatever the game learned meanwhile.
+            return ConfigKey.parse(source_game).players == ConfigKey.parse(game).players
+        # The loop's own gauntlet starts as soon as nothing is owed, so one attempt may follow it without waiting.
+        return latest.task.kind == "gauntlet" and not latest.task.form.asked
 
     async def _adapt_champion(self, game: str, source_game: str, champion: str) -> None:
         key = ConfigKey.parse(game)
@@ -130,9 +139,3 @@ class WarmStarter:
             return
         self._ready[game] = PromotionRequest.from_key(key, model_path_for_digest(net.sha256))
         logger.info("%s will continue from the champion of %s if that net passes its gauntlet", game, source_game)
-
-
-def _follows_loop_gauntlet(state: ClusterState, game: str) -> bool:
-    """Whether the game's latest gauntlet was queued by the loop, and not for a submitted net."""
-    job = next(state.jobs.finished_for_game(game, "gauntlet"), None)
-    return job is not None and job.task.kind == "gauntlet" and not job.task.form.asked

@@ -7,11 +7,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter, model_path_for_digest
 from managers.promotion.warm_start import WarmStarter
 from managers.runtime.live_settings import LiveSettings
-from managers.state.commands import HaltAll, QueueGauntlet
+from managers.state.commands import AddNet, HaltAll, QueueGauntlet
 from managers.state.ports import BusyError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
@@ -19,7 +20,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GATE, START, StateBuilder
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.learning.test_related_nets import crowned, with_outpaced_game
+from tests.unit.managers.deciders.learning.test_related_nets import add_rated_champion, crowned, with_outpaced_game
 
 HEX, MORE = "hex8_2p", "hex8_3p"
 
@@ -121,3 +122,15 @@ def test_an_attempt_follows_the_gauntlet_and_promotion_of_the_games_own_net(
     if verdict is not None:
         cluster.finish_gauntlet(gauntlet, verdict, took_s=2400)
     assert len(looked(cluster, NodeFolder(tmp_path), HEX, "hexagonal_2p")) == attempts
+
+
+@pytest.mark.parametrize(("game", "attempts"), [("hexagonal_2p", 1), ("hexagonal_3p", 0)])
+def test_a_champion_of_as_many_players_does_not_wait_for_the_first_gauntlet(tmp_path, monkeypatch, game, attempts):
+    monkeypatch.setattr(NetImporter, "adapt_to_game", AsyncMock(return_value=SimpleNamespace(sha256="a" * 64)))
+    cluster = StateBuilder("a")
+    add_rated_champion(cluster, HEX, 2000)
+    add_rated_champion(cluster, HEX, 2200)
+    cluster.join(cores=1, session=2)
+    cluster.do(AddNet(game=game, sha256="b" * 64, size_bytes=1, version=1, parent=None))
+    cluster.do(build_bundled_promotion(cluster.state.learner(game), "b" * 64))
+    assert len(looked(cluster, NodeFolder(tmp_path), HEX, game)) == attempts
