@@ -212,7 +212,7 @@ class EvaluationSettings(SettingsSection):
 
     games: int = Field(default=50, ge=1, le=1_000_000, description="minimum number of games per opponent")
     games_max: int | None = Field(
-        default=None, ge=1, le=1_000_000, description="maximum number of games per opponent; null: the gate's own limit"
+        default=None, ge=1, le=1_000_000, description="maximum number of games per opponent; null: the cluster chooses"
     )
     anchors_max: int = Field(
         default=2, ge=0, le=16, description="former champions that a candidate must play besides the latest one"
@@ -250,8 +250,8 @@ class EvaluationSettings(SettingsSection):
         ge=1,
         le=2000,
         description=(
-            "games per opponent in the rating of a champion; null: 200 on the small boards and 64 on the large ones, "
-            "at most games_max"
+            "games per opponent in the rating of a champion; null: 100 or 200 on the small boards and 64 on the large "
+            "ones, at most games_max"
         ),
     )
 

@@ -10,9 +10,13 @@ from itertools import islice
 from math import ceil
 
 from managers.deciders.scheduling.cpu_trainers import count_working_cores
+from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
+from managers.state.records.tasks import GauntletOptions
 from ringrift_core.config.schema import Settings
+from ringrift_core.evaluation.gate.thresholds import GAMES_MIN
+from ringrift_core.game.config_key import ConfigKey
 
 FIRST_CHAMPION_SHARE = 0.5  # minimum time share of gauntlets until there is a champion, for which everybody waits
 FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
@@ -24,6 +28,7 @@ RECENT_JOBS = 200  # finished jobs of each kind that are counted
 # A short gauntlet costs as much as this many selfplay games for each of `evaluation.games`: it has four matchups, and
 # searches four times as deeply.
 GAUNTLET_COST_GAMES = 16
+LARGE_BOARD_GAMES_MAX = 256  # enough to prove a win rate of about 60 % with two players
 CANARY_SHARE = 0.05  # of a game's cores
 CANARY_INTERVAL_S_MAX = 86_400.0
 
@@ -66,6 +71,22 @@ def evaluation_cooldown_s(jobs: Iterable[Job], share: float, now: float) -> floa
     return max(0.0, free_at - now)
 
 
+def is_short_of_cores(state: ClusterState, settings: Settings) -> bool:
+    """Whether games take turns on the cores. Never so in a rental, whose proof and spending rules wait for verdicts."""
+    return 0 < _cores_per_game(state, settings) < 1 and not any(member.is_rented for member in state.members.values())
+
+
+def limit_gauntlet_games(
+    state: ClusterState, settings: Settings, game: str, options: GauntletOptions
+) -> GauntletOptions:
+    """Lower the default cap on games where a candidate that is barely stronger would keep a scarce core for hours."""
+    is_large = ConfigKey.parse(game).board_type in LARGE_BOARDS
+    has_default_limits = options.games_max is None and options.games <= GAMES_MIN
+    if is_large and has_default_limits and is_short_of_cores(state, settings):
+        return options.model_copy(update={"games_max": LARGE_BOARD_GAMES_MAX})
+    return options
+
+
 def describe_learning_owed(state: ClusterState, settings: Settings, game: str, now: float) -> str:
     """Describe what a game must learn before its next gauntlet, or return "" if nothing."""
     owed = compute_learning_owed(state, settings, game, now)
@@ -76,10 +97,8 @@ def describe_learning_owed(state: ClusterState, settings: Settings, game: str, n
 
 def compute_learning_owed(state: ClusterState, settings: Settings, game: str, now: float) -> LearningOwed:
     """Compute what a game must learn before its next gauntlet. One with a core of its own owes nothing."""
-    if not 0 < _cores_per_game(state, settings) < 1:
+    if not is_short_of_cores(state, settings):
         return LearningOwed()
-    if any(member.is_rented for member in state.members.values()):
-        return LearningOwed()  # the rental's proof and its spending rules wait for verdicts
     learner = state.learner(game)
     learning_per_match = 1 / gauntlet_time_share(state, game, settings.evaluation.time_share) - 1
 

@@ -12,6 +12,7 @@ from managers.deciders.learning.evaluation_budget import (
     describe_learning_owed,
     gauntlet_cooldown_s,
     gauntlet_time_share,
+    limit_gauntlet_games,
 )
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.deciders.learning.young_loop import count_samples_until_first_test
@@ -67,9 +68,8 @@ class FeedbackLoopController:
             return Decision(waits=(wait_condition(learner.game, "gauntlet", reason),))
 
         seed = derive_seed(f"{self._settings.seed}/gauntlet/{net.sha256}", state.seq)
-        payload = QueueGauntlet(
-            game=learner.game, candidate=net.sha256, seed=seed, form=gauntlet_options(self._settings)
-        )
+        options = limit_gauntlet_games(state, self._settings, learner.game, gauntlet_options(self._settings))
+        payload = QueueGauntlet(game=learner.game, candidate=net.sha256, seed=seed, form=options)
         if is_stale:
             reason = "the champion has changed"
         elif is_refuted:

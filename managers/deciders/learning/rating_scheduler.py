@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from managers.deciders.audit.canary_games import GetWithdrawn
 from managers.deciders.decision import Decision, backoff_condition, failure_streak, wait_condition
-from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s
+from managers.deciders.learning.evaluation_budget import evaluation_cooldown_s, is_short_of_cores
 from managers.deciders.scheduling.job_resources import LARGE_BOARDS
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
@@ -23,6 +23,7 @@ from ringrift_core.players.names import NEWEST_EXPERT, VERSIONED_EXPERTS
 
 RATING_PRIORITY = 85  # above the loop's gauntlets; below canaries, and gauntlets that a person waits for
 SMALL_BOARD_GAMES = 200  # games per opponent, which measure a win rate to within 7 points
+SHORT_RATING_GAMES = 100  # within 10 points; for scarce cores, if several copies of an opponent search in each game
 LARGE_BOARD_GAMES = 64  # these measure it to within 12 points; a game there costs up to twenty times as much
 LINK_STEP_ELO = 100.0  # distance between two links; each link adds its error, so a chain should have few
 LINK_GAP_ELO_MAX = 150.0  # a net so far ahead is a link itself, or its successor might get only a bound
@@ -76,7 +77,7 @@ class RatingScheduler:
             model=reign.sha256,
             bundled=NEWEST_EXPERT,
             links=() if has_failed else choose_links(learner, self._withdrawn()),
-            games=self._games_per_opponent(game),
+            games=self._games_per_opponent(state, game),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
             seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
         )
@@ -91,11 +92,17 @@ class RatingScheduler:
             return 0.0
         return evaluation_cooldown_s([previous], self._settings.evaluation.time_share, now)
 
-    def _games_per_opponent(self, game: str) -> int:
+    def _games_per_opponent(self, state: ClusterState, game: str) -> int:
         evaluation = self._settings.evaluation
         if evaluation.rating_games is not None:
             return evaluation.rating_games
-        games = LARGE_BOARD_GAMES if ConfigKey.parse(game).board_type in LARGE_BOARDS else SMALL_BOARD_GAMES
+        key = ConfigKey.parse(game)
+        if key.board_type in LARGE_BOARDS:
+            games = LARGE_BOARD_GAMES
+        elif key.players > 2 and is_short_of_cores(state, self._settings):
+            games = SHORT_RATING_GAMES
+        else:
+            games = SMALL_BOARD_GAMES
         return min(games, evaluation.games_max or games)
 
 

@@ -136,9 +136,13 @@ def list_related_champions(state: ClusterState, game: str) -> list[tuple[str, st
 
 def is_adapted_champion(state: ClusterState, game: str, net: NetRecord) -> bool:
     """Whether a net of `game` was adapted from a present or former champion of another game."""
+    return net.job is None and has_reigned_elsewhere(state, game, net.parent)
+
+
+def has_reigned_elsewhere(state: ClusterState, game: str, sha256: str | None) -> bool:
+    """Whether a net is or was the champion of a game other than `game`."""
     other_learners = (learner for learner in state.learners.values() if learner.game != game)
-    champions = {reign.sha256 for learner in other_learners for reign in learner.reigns}
-    return net.job is None and net.parent in champions
+    return any(reign.sha256 == sha256 for learner in other_learners for reign in learner.reigns)
 
 
 def _has_pending_import(learner: Learner) -> bool:

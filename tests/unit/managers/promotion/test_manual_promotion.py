@@ -37,7 +37,8 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.checkpoint_import import AdmittedNet
-from tests.support.builders.cluster_state import GAME, NETS, START
+from tests.support.builders.cluster_state import GAME, NETS, START, StateBuilder
+from tests.support.builders.settings import build_settings
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire
 
@@ -515,3 +516,15 @@ def test_a_promotion_is_done_when_its_file_is_installed_or_does_not_come_in_time
     assert (early.progress, early.result) == (TicketStatus.WORKING, None)
     assert (late.result.promoted, late.result.canonical_path) == (True, None)
     assert "not installed yet" in late.result.remark
+
+
+@pytest.mark.parametrize(("parent", "games_max"), [(A, 256), (C, None)])
+def test_of_submitted_nets_only_adapted_champions_get_a_shorter_gauntlet_on_scarce_cores(parent, games_max):
+    cluster = StateBuilder("a")
+    cluster.join(cores=1)
+    cluster.force_promote(A)
+    key = ConfigKey.parse("hexagonal_2p")
+    desk = Desk(build_settings(GAME, str(key)), cluster)
+    net = asyncio.run(desk.intake.register(B, key)).model_copy(update={"parent": parent})
+    command = desk.promotion._build_command(PromotionRequest.from_key(key, B), net)
+    assert command.form.games_max == games_max

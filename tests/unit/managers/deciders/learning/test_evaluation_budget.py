@@ -3,6 +3,7 @@
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, predict_milestones
 from managers.report.learning.durations import FallbackDurationModel
@@ -133,3 +134,34 @@ def test_small_rented_machines_are_not_kept_waiting_for_the_gauntlet_of_their_pr
     cluster.count_games(400)
     cluster.train_net(B)
     assert decide_gauntlets(cluster).commands
+
+
+@pytest.mark.parametrize(
+    ("game", "cores", "evaluation", "games_max"),
+    [
+        ("hexagonal_2p", 2, {}, 256),
+        ("hexagonal_2p", 3, {}, None),
+        ("hexagonal_2p", 2, {"games_max": 1000}, 1000),
+        ("hexagonal_2p", 2, {"games": 256}, None),
+        (GAME, 2, {}, None),
+    ],
+)
+def test_a_gauntlet_on_a_large_board_does_not_keep_a_shared_core_for_hours(game, cores, evaluation, games_max):
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores)
+    cluster.force_promote(A, game=game)
+    cluster.count_games(20_000, game=game)
+    cluster.train_net(B, game)
+    (command,) = decide_gauntlets(cluster, **evaluation).commands
+    assert command.form.games_max == games_max
+
+
+@pytest.mark.parametrize(
+    ("game", "cores", "games"), [(GAME, 2, 200), ("hex8_3p", 2, 100), ("hex8_3p", 3, 200), ("hexagonal_3p", 2, 64)]
+)
+def test_ratings_with_more_than_two_players_are_shorter_on_shared_cores(game, cores, games):
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores)
+    cluster.force_promote(A, game=game)
+    (command,) = RatingScheduler(build_settings(*GAMES)).decide(cluster.state, cluster.now).commands
+    assert command.task.games == games
