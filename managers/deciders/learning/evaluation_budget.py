@@ -81,7 +81,7 @@ def limit_gauntlet_games(
 ) -> GauntletOptions:
     """Lower the default cap on games where a candidate that is barely stronger would keep a scarce core for hours."""
     is_large = ConfigKey.parse(game).board_type in LARGE_BOARDS
-    has_default_limits = options.games_max is None and options.games <= GAMES_MIN
+    has_default_limits = options.games_max is None and (options.games or 0) <= GAMES_MIN
     if is_large and has_default_limits and is_short_of_cores(state, settings):
         return options.model_copy(update={"games_max": LARGE_BOARD_GAMES_MAX})
     return options
