@@ -42,7 +42,9 @@ def run_parts(source, folder, parts):
     environment["PYTHONPATH"] = os.pathsep.join(map(str, (source, ROOT, ROOT / "tests" / "quick_exit")))
     environment |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": "", "NO_COLOR": "1"}
     plan = json.dumps({name: asdict(part) for name, part in parts.items()})
-    with subprocess.Popen([sys.executable, "-m", __name__, source, plan], cwd=folder, env=environment) as runner:
+    command = [sys.executable, "-m", __name__, source, plan]
+    # Linux divides the CPU between sessions first. In ours, busy tests would starve the nodes' low-priority children.
+    with subprocess.Popen(command, cwd=folder, env=environment, start_new_session=True) as runner:
         try:
             assert runner.wait() == 0
         finally:
