@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, backoff_condition
-from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE
+from managers.deciders.learning.evaluation_budget import FULL_TIME_SHARE, is_short_of_cores
+from managers.deciders.learning.starting_net import is_adapted_champion
 from managers.deciders.learning.young_loop import needs_fast_feedback
 from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_gauntlet_part_jobs, part_chunk
@@ -80,12 +81,17 @@ class GauntletSplitter:
         return Decision((*cancellations, *enqueues))
 
     def _prefers_selfplay(self, state: ClusterState, task: GauntletTask) -> bool:
-        """Whether the other nodes should keep playing for a young loop, because nothing waits for the verdict.
+        """Whether the other nodes should keep playing selfplay, because nothing waits for the verdict.
 
-        A young net wins most matchups in their first chunk, so the parts that follow it would be discarded.
+        A young net wins most matchups in their first chunk, so the parts that follow it would be discarded. Where
+        cores are scarce, any discarded part is time that another game could have used.
         """
-        is_awaited = task.form.asked or task.form.dry_run or self._settings.evaluation.time_share >= FULL_TIME_SHARE
-        return not is_awaited and needs_fast_feedback(state, self._settings, task.game)
+        net = state.learner(task.game).nets.get(task.candidate)
+        is_adapted = net is not None and is_adapted_champion(state, task.game, net)
+        is_requested = task.form.dry_run or (task.form.asked and not is_adapted)
+        if is_requested or self._settings.evaluation.time_share >= FULL_TIME_SHARE:
+            return False
+        return needs_fast_feedback(state, self._settings, task.game) or is_short_of_cores(state, self._settings)
 
     def _parts_max(self, state: ClusterState, job: Job, unfit: Mapping[str, str]) -> int:
         """How many parts may be active: one per other node with a spare core, at most `evaluation.split_max`."""
