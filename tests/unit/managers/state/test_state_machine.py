@@ -106,6 +106,7 @@ def full() -> ClusterState:
     cluster.complete(cluster.enqueue(task), rating_outcome(2600, bound="lower", fails_no_net_baseline=True))
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)
+    cluster.start_job(cluster.enqueue(task))
     cluster.add_champion(c, GAME_OF_THREE)
     cluster.fail_job(cluster.add_candidate(d, GAME_OF_THREE))
     cluster.do(asked.AddNet(game=GAME_OF_THREE, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
