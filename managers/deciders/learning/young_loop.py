@@ -45,13 +45,16 @@ def choose_deeper_sims(state: ClusterState, settings: Settings, game: str) -> in
 
 
 def learning_rate_boost(learner: Learner, settings: Settings) -> float:
-    """Return the factor on the default learning rate for a net of the default size that is learning from scratch."""
+    """Return the factor on the default learning rate for a net of the default size that is learning from scratch.
+
+    The first run gets no boost. From random weights, it would switch off most hidden channels for good.
+    """
     training = settings.training
     samples = _count_samples_from_scratch(learner)
     is_default = training.steps == training.size == "auto" and "learning_rate" not in training.model_fields_set
-    if samples is None or not is_default:
+    if not samples or not is_default:
         return 1.0
-    return min(RATE_BOOST_MAX, max(1.0, RATE_BOOST_SAMPLES / max(1, samples)))
+    return min(RATE_BOOST_MAX, max(1.0, RATE_BOOST_SAMPLES / samples))
 
 
 def count_samples_until_first_test(state: ClusterState, settings: Settings, game: str) -> int:

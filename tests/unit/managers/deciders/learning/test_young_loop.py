@@ -37,6 +37,13 @@ def test_the_rate_is_not_raised_for_settings_that_a_user_has_chosen(training):
     assert next_rate(cluster_with_net(80_000), build_settings(training=training)) == 0.001
 
 
+def test_the_rate_is_not_raised_for_random_weights():
+    cluster = StateBuilder("a")
+    cluster.join(cores=1)
+    cluster.count_games(100_000)
+    assert next_rate(cluster, build_settings()) == 0.002
+
+
 def test_the_rate_is_not_raised_for_a_descendant_of_an_imported_net():
     assert next_rate(cluster_with_net(80_000, is_imported=True), build_settings()) == 0.001
 
