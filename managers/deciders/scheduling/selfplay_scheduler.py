@@ -3,7 +3,8 @@
 A configuration's score is a weighted sum of five parts in [0, 1]: how stale its games are, how fast its Elo grows, its
 curriculum weight, how few of its champion's games failed, and how many games the next training lacks. Scores become
 shares with a floor each, and the next job goes to the configuration that is furthest behind its share. Nothing is
-random, so the same state gives the same choice and no configuration starves.
+random, so the same state gives the same choice and no configuration starves. Where cores are scarce, the shares are
+also weighted by the gains so far (game_weights.py).
 
 Curriculum weights are computed from the state on each call and never stored. Through an exponential moving average,
 each net moves the weight towards its maximum (promoted, passed) or its minimum (not passed, rolled back).
@@ -22,6 +23,7 @@ from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.signal_computer import elo_gain_per_hour
 from managers.deciders.learning.starting_net import bundled_net_wait
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.game_weights import compute_game_weights
 from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.deciders.scheduling.training_limits import GPUS_PER_TRAINER
 from managers.runtime.condition import Condition
@@ -152,9 +154,15 @@ class SelfplayScheduler:
         floor = self._settings.scheduler.min_share_per_game(len(games))
         total = sum(scores.values())
         share_above_floors = 1.0 - floor * len(games)
-        return {
+        shares = {
             game: floor + share_above_floors * (scores[game] / total if total else 1 / len(games)) for game in games
         }
+
+        weights = compute_game_weights(state, self._settings)
+        if len(set(weights.values())) <= 1:
+            return shares
+        weighted_total = sum(weights[game] * shares[game] for game in games)
+        return {game: weights[game] * shares[game] / weighted_total for game in games}
 
     def score_components(self, state: ClusterState, game: str, now: float) -> Mapping[str, float]:
         """The weighted parts of a configuration's score, by name; they explain its share."""

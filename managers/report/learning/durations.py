@@ -14,6 +14,7 @@ from managers.deciders.learning.evaluation_budget import compute_learning_owed
 from managers.deciders.learning.pacing import BATCH_MIN, PASSES, RUN_OVERHEAD_S
 from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME
 from managers.deciders.learning.young_loop import count_samples_until_first_test
+from managers.deciders.scheduling.game_weights import compute_game_weights
 from managers.jobs.progress_estimator import MatchupLengthForecast, gauntlet_opponent_roles
 from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
@@ -94,8 +95,7 @@ class FallbackDurationModel:
             return UNKNOWN
         by_net = self.state.learner(game).current is not None
         game_s = scale_cost_to_board_size(game, NET_GAME if by_net else HEURISTIC_GAME)
-        games_sharing_cores = max(1, len(self.settings.active_games))
-        return self._with_uncertainty(count * game_s * games_sharing_cores / cores, by_net=by_net)
+        return self._time_on_shared_cores(game, count * game_s, by_net=by_net)
 
     def job_duration(self, game: str, kind: str, job: Job | None = None) -> TimeEstimate:
         """Estimate the duration of a training run or a gauntlet. Without a `job`, estimate that of the next one."""
@@ -118,22 +118,24 @@ class FallbackDurationModel:
             return NOW
         selfplay_s = samples / PASSES / SAMPLES_PER_GAME * scale_cost_to_board_size(game, NET_GAME)
         training_s = samples / BATCH_MIN * scale_cost_to_board_size(game, STEP)
-        return self._time_on_shared_cores(selfplay_s + training_s)
+        return self._time_on_shared_cores(game, selfplay_s + training_s)
 
     def owed_learning_time(self, game: str, now: float) -> TimeEstimate:
         """Estimate for how long a game that takes turns on the cores must learn before its next gauntlet."""
         owed = compute_learning_owed(self.state, self.settings, game, now)
         core_s = owed.core_s + owed.games * scale_cost_to_board_size(game, NET_GAME)
-        return self._time_on_shared_cores(core_s) if core_s else NOW
+        return self._time_on_shared_cores(game, core_s) if core_s else NOW
 
     def compile_time_left(self, share: float) -> TimeEstimate:
         """Estimate the time to compile the remaining kernels, given the share that is ready."""
         return self._with_uncertainty((1 - share) * COMPILE_S, by_net=False)
 
-    def _time_on_shared_cores(self, core_s: float) -> TimeEstimate:
-        """Estimate how long one game takes to get this many core-seconds, if all games get equal shares."""
+    def _time_on_shared_cores(self, game: str, core_s: float, *, by_net: bool = True) -> TimeEstimate:
+        """Estimate how long a game takes to get this many core-seconds while the other games have their turns."""
         cores = sum(member.cores for member in self.state.members.values() if not member.draining)
-        return self._with_uncertainty(core_s * len(self.settings.active_games) / max(1, cores))
+        weights = compute_game_weights(self.state, self.settings)
+        slowdown = max(1.0, sum(weights.values()) / weights.get(game, 1.0))
+        return self._with_uncertainty(core_s * slowdown / max(1, cores), by_net=by_net)
 
     def _training_s(self, game: str, job: Job | None) -> float:
         if job is not None and isinstance(job.task, TrainingTask):

@@ -10,6 +10,8 @@ from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGaun
 from managers.state.records.members import Member
 from managers.state.records.tasks import AgentRating, CanaryTask, GauntletOptions, SelfplayOpponent
 from ringrift_core.config.schema import Settings
+from ringrift_core.players.ladder import EXPERT_ELOS
+from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
 from tests.support.builders.settings import build_settings
 
@@ -115,6 +117,29 @@ def test_only_the_proportions_of_the_weights_count(cluster: StateBuilder):
     )  # fmt: skip
     cluster.count_games(500)
     assert one.target_shares(cluster.state, cluster.now) == pytest.approx(ten.target_shares(cluster.state, cluster.now))
+
+
+def relative_share_after_gain(gain, cores=2, **sections):
+    """The share of a game that has gained, relative to that of the eleven which have not."""
+    cluster = StateBuilder("a")
+    cluster.join(cores=cores)
+    cluster.force_promote(A)
+    rate_champion(cluster, EXPERT_ELOS[GAME] + gain)
+    cluster.force_promote(B)  # not rated yet
+    scheduler = scheduler_of(*TWELVE, **{"selfplay": {"bootstrap": "expert"}, **sections})
+    shares = scheduler.target_shares(cluster.state, cluster.now)
+    assert sum(shares.values()) == pytest.approx(1)
+    return shares[GAME] / shares[OTHER_GAME]
+
+
+@pytest.mark.parametrize(("gain", "ratio"), [(-50, 1), (0, 1), (60, 1 / 2), (600, 1 / 6)])
+def test_scarce_cores_go_mostly_to_the_games_that_have_gained_least(gain, ratio):
+    assert relative_share_after_gain(gain) == pytest.approx(ratio)
+
+
+@pytest.mark.parametrize("options", [{"cores": 12}, {"scheduler": {"minimum_share": 0.1}}, {"selfplay": {}}])
+def test_gains_do_not_count_with_enough_cores_with_shares_that_are_set_or_from_scratch(options):
+    assert relative_share_after_gain(600, **options) == pytest.approx(1)
 
 
 # ---- the next choice ----
