@@ -50,7 +50,7 @@ def run_rating(spec: RatingSpec, emit: EmitReport, stopped: Callable[[], bool]) 
         hooks = SeriesHooks(journal, beat)
         matches = _RatingMatches(spec, model, hooks, emit)
         try:
-            rating = rate_against_nearest(opponents, bundled, spec.games, matches.play_chunk)
+            rating = rate_against_nearest(opponents, bundled, spec.games, matches.play_chunk, quick=spec.quick)
             fails_baseline = spec.no_net_baseline and not _passes_ablations(spec, model, hooks, journal.started_at)
         except JobStopped:
             emit({"event": "stopped"})
@@ -98,7 +98,8 @@ class _RatingMatches:
 
         result = series.result(games)
         stage = f"rating against {series.other.identity.name}: {result.wins[0]} of {len(games)} games won"
-        share = min(SHARE_MAX, self.game_count / ((1 + NEAREST) * self._spec.games))
+        expected_matches = 1 if self._spec.quick else 1 + NEAREST
+        share = min(SHARE_MAX, self.game_count / (expected_matches * self._spec.games))
         self._emit({"event": "progress", "stage": stage, "share": share})
         return result.blocks()
 

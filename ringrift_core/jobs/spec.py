@@ -281,6 +281,7 @@ class RatingSpec(BaseSpec):
     bundled: str = NEWEST_EXPERT  # the versioned name of the opponent in the direct match
     links: tuple[RatedNetSpec, ...] = ()
     games: Annotated[int, Field(ge=1, le=2000)] = 200  # per opponent, rounded up to whole blocks
+    quick: bool = False  # play only the bundled net, unless that gives only a bound
     no_net_baseline: bool = True  # also play the gate's test against the search without a net
     out: Path  # folder of the matches
     work: Path  # folder of this job alone, from which the same spec resumes

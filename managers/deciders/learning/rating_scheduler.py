@@ -78,6 +78,7 @@ class RatingScheduler:
             bundled=NEWEST_EXPERT,
             links=() if has_failed else choose_links(learner, self._withdrawn()),
             games=self._games_per_opponent(state, game),
+            quick=is_short_of_cores(state, self._settings),
             no_net_baseline=not _has_passed_no_net_baseline(state, learner, reign),
             seed=derive_seed(f"{self._settings.seed}/rating/{reign.sha256}", state.seq),
         )

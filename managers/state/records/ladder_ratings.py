@@ -29,6 +29,7 @@ class RatingTask(StateRecord):
     bundled: ExpertName
     links: Annotated[tuple[RatingLink, ...], Field(max_length=LINKS_MAX)] = ()
     games: Annotated[int, Field(ge=1, le=2000)]  # per opponent
+    quick: bool = False  # play only the bundled net, unless that gives only a bound
     no_net_baseline: bool  # False: the gate has shown that the net beats the search without a net
     seed: Count
 

@@ -47,18 +47,28 @@ class Score:
 
 
 def rate_against_nearest(
-    opponents: Mapping[str, EloEstimate], first: str, games: int, play_more: Callable[[str], Sequence[int]]
+    opponents: Mapping[str, EloEstimate],
+    first: str,
+    games: int,
+    play_more: Callable[[str], Sequence[int]],
+    *,
+    quick: bool = False,
 ) -> EloEstimate:
     """Play `first`, and then the opponents nearest to the running estimate, until each has had `games` games.
 
     `play_more` plays a chunk against an opponent, and returns the block counts of all games against it. The estimate is
-    updated after each chunk, so choosing an opponent from a wrong estimate costs only one chunk.
+    updated after each chunk, so choosing an opponent from a wrong estimate costs only one chunk. A `quick` rating
+    ends after the match against `first`, unless that gives only a bound.
     """
     scores: dict[str, Score] = {}
     wanted = [first]
     while missing := [name for name in wanted if name not in scores or scores[name].games < games]:
         opponent = missing[0]
         scores[opponent] = Score(opponents[opponent], play_more(opponent))
+        if quick and opponent == first and scores[first].games >= games:
+            rating = performance_rating([scores[first]])
+            if rating.bound is None:
+                return rating
         estimate = _likeliest_elo(list(scores.values()))
         wanted = [first, *_nearest_opponents(opponents, estimate)]
     return performance_rating([scores[name] for name in wanted[1:]])

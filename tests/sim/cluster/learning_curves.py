@@ -116,7 +116,7 @@ class CurveStrengths(HiddenStrengths):
             return matches[opponent]
 
         bundled = f"{task.bundled}:{NET_SIMS}"
-        estimate = rate_against_nearest(opponents, bundled, task.games, play)
+        estimate = rate_against_nearest(opponents, bundled, task.games, play, quick=task.quick)
         games = count_games(matches[bundled])
         wins = count_wins(matches[bundled])
         low, high = clopper_pearson(wins, games)

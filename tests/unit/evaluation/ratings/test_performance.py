@@ -10,7 +10,7 @@ from ringrift_core.evaluation.ratings.performance import DISTANCE_MAX, Score, pe
 RUNGS = {str(elo): EloEstimate(elo=elo, margin=0) for elo in range(1200, 2201, 200)}
 
 
-def simulate_rating(elo, rng, opponents=RUNGS, true_elos=None, players=2, first="2000"):
+def simulate_rating(elo, rng, opponents=RUNGS, true_elos=None, players=2, first="2000", **options):
     """The rating, and the block counts by opponent."""
     counts = {}
 
@@ -20,7 +20,7 @@ def simulate_rating(elo, rng, opponents=RUNGS, true_elos=None, players=2, first=
         counts[name] = counts.get(name, 0) + chunk
         return counts[name].tolist()
 
-    return rate_against_nearest(opponents, first, 192, play_more), counts
+    return rate_against_nearest(opponents, first, 192, play_more, **options), counts
 
 
 @pytest.mark.parametrize("players", [2, 4])
@@ -42,6 +42,14 @@ def test_only_the_bundled_net_and_the_nearest_rungs_get_all_games():
 def test_a_one_sided_result_gives_a_bound(elo, bound, limit):
     rating, _ = simulate_rating(elo, np.random.default_rng(1))
     assert (rating.bound, rating.elo) == (bound, pytest.approx(limit, abs=0.1))
+
+
+def test_a_quick_rating_needs_one_match_unless_that_is_one_sided_and_its_intervals_hold():
+    rng = np.random.default_rng(1)
+    assert simulate_rating(2150, rng, quick=True)[1].keys() == {"2000"}
+    ratings = {elo: simulate_rating(elo, rng, quick=True)[0] for elo in range(1400, 2400, 4)}
+    assert 0.91 <= np.mean([abs(rating.elo - elo) <= rating.margin for elo, rating in ratings.items()]) <= 0.99
+    assert {rating.bound for rating in ratings.values()} == {None}
 
 
 def test_the_error_and_the_bound_of_an_opponent_carry_over():

@@ -102,7 +102,9 @@ def full() -> ClusterState:
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.SuspendAutoRollbacks(game=GAME, reason="two in a day"))
     links = (RatingLink(sha256=a, elo=2500, margin=50, bound="lower"),)
-    task = RatingTask(game=GAME, model=b, bundled="expert-v2", links=links, games=2, no_net_baseline=True, seed=1)
+    task = RatingTask(
+        game=GAME, model=b, bundled="expert-v2", links=links, games=2, quick=True, no_net_baseline=True, seed=1
+    )
     cluster.complete(cluster.enqueue(task), rating_outcome(2600, bound="lower", fails_no_net_baseline=True))
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)

@@ -165,3 +165,4 @@ def test_ratings_with_more_than_two_players_are_shorter_on_shared_cores(game, co
     cluster.force_promote(A, game=game)
     (command,) = RatingScheduler(build_settings(*GAMES)).decide(cluster.state, cluster.now).commands
     assert command.task.games == games
+    assert command.task.quick == (cores < len(GAMES))
