@@ -181,12 +181,8 @@ class RollbackPolicy:
             reason = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
             return RollbackDecision(Action.KEEP, None, reason, None, RollbackStatistics())
 
-        now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        blocks = canary_win_scores(observations, ALPHA_BASELINES)
-        jobs = job_success_scores(observations)
-        strength_test = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
-        errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
+        strength_test, errors = self._build_tests(observations, now)
         statistics = _build_statistics(strength_test, errors)
 
         if errors.degraded_window_names:
@@ -208,6 +204,21 @@ class RollbackPolicy:
             return RollbackDecision(Action.KEEP, None, self._explain_no_rollback(statistics), None, statistics)
         decision = RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, statistics)
         return _choose_rollback_or_halt(observations, now, decision)
+
+    def shows_degradation(self, observations: Observations, now: datetime) -> bool:
+        """Whether any test rejects H0, which every rollback needs. This skips the costly bounds of a decision."""
+        return any(test.degraded_window_names for test in self._build_tests(observations, now))
+
+    def _build_tests(self, observations: Observations, now: datetime) -> tuple["_DegradationTest", "_DegradationTest"]:
+        """Return the test of strength and the test of failed games."""
+        now_h = (now - observations.installed_at).total_seconds() / HOUR_S
+        limits = self.thresholds
+        blocks = canary_win_scores(observations, ALPHA_BASELINES)
+        jobs = job_success_scores(observations)
+        return (
+            _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share),
+            _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success),
+        )
 
     def manual(self, reason: str) -> RollbackDecision:
         """Return the decision for a rollback that a user has requested. No limit applies to it.

@@ -77,6 +77,10 @@ class RollbackManager:
 
     def _decide_game(self, state: ClusterState, game: str, now: float) -> Decision:
         learner = exclude_guest_games(state.learner(game), self._withdrawn())
+        if learner.current_reign is None:
+            return Decision()
+        if not self._policy.shows_degradation(collect_canary_observations(learner), utc_datetime(now)):
+            return Decision()
         decision = self.should_rollback(learner, now)
         if decision is None or decision.action is Action.KEEP:
             return Decision()
