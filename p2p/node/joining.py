@@ -169,6 +169,8 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     access = arrival.access
     inputs = await _build_bootstrap_input(arrival)
     auth = access.build_auth_context(arrival.wall, time.monotonic)
+    # Members call a restarting node before it knows them again, and before it has its routes.
+    auth.refusals.expected_codes = frozenset({"not_found", "unknown_sender"})
     metrics = RequestMetrics(auth.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         callbacks = await _build_join_callbacks(arrival, peers, note)

@@ -243,8 +243,9 @@ class TrainingCoordinator:
         if own_run is not None:
             return f"{own_run.id} is queued" if own_run.status is JobStatus.QUEUED else "a training run is in progress"
         count = len(running) + others
-        is_full = count > 0 and count >= concurrent_runs_max(state, self._settings)
-        return f"{count} training runs of other games are in progress" if is_full else None
+        if not count or count < concurrent_runs_max(state, self._settings):
+            return None
+        return "another game is being trained" if count == 1 else f"{count} other games are being trained"
 
     def _not_due_reason(self, state: ClusterState, game: str, now: float) -> str | None:
         learner = state.learner(game)

@@ -54,6 +54,7 @@ TURN_S = 30.0  # a pass starts no fetch after this long, so that the next pass s
 LOST_S = 60.0  # how long the leader waits for a net that no node sends, before it continues without it
 PAUSE_PASSES = 10  # passes that leave a file out after its fetch has failed
 EPHEMERAL_PAUSE_PASSES = 3
+UNLISTED_TRIES = 3  # a node lists a result only some seconds after reporting it, so this many tries may fail
 ARCHIVE_PAUSE_PASSES = 600  # a user may have named a net that no node has any more
 REST_PASSES = 10  # passes between two disk scans, while nothing is missing and the state does not change
 
@@ -93,6 +94,7 @@ class ModelReplicator:
         self._node = files.node
         self._paused: dict[MissingFile, int] = {}  # passes left before each file is tried again
         self._problems: dict[MissingFile, str] = {}  # why the latest attempt to fetch a file failed
+        self._failed_tries: dict[MissingFile, int] = {}
         self._here: frozenset[str] = frozenset()  # the champions' nets that are here, as of the latest pass
         self._complete: ClusterState | None = None  # the state for which no file was missing
         self._failures: dict[str, FetchFailureStreak] = {}  # by net
@@ -135,6 +137,7 @@ class ModelReplicator:
         self._complete = None if missing else state
         self._paused = {file: passes - 1 for file, passes in self._paused.items() if file in missing and passes > 1}
         self._problems = {file: problem for file, problem in self._problems.items() if file in missing}
+        self._failed_tries = {file: tries for file, tries in self._failed_tries.items() if file in missing}
         self._here = frozenset(champion_digests(state).values()) - {file.name for file in missing}
 
         fetched_count = 0
@@ -209,6 +212,7 @@ class ModelReplicator:
             else:
                 await self._fetch_result_file(file, others)
         except (FetchError, StorageError) as error:
+            self._failed_tries[file] = self._failed_tries.get(file, 0) + 1
             is_routine = isinstance(error, FetchError) and self._may_be_unlisted(file)
             self._paused[file] = self._pause_passes(file)
             self._problems[file] = str(error)
@@ -221,13 +225,13 @@ class ModelReplicator:
         return True
 
     def _may_be_unlisted(self, file: MissingFile) -> bool:
-        """Whether this is the first try for a result, which its node lists only a moment after reporting it."""
-        return file.kind != "net" and file not in self._problems
+        """Whether a result that could not be fetched may just be too new."""
+        return file.kind != "net" and self._failed_tries[file] <= UNLISTED_TRIES
 
     def _pause_passes(self, file: MissingFile) -> int:
         """Return for how many passes a file is skipped after its fetch has failed."""
         if self._may_be_unlisted(file):
-            return 1  # a promotion is waiting
+            return self._failed_tries[file]  # short, because a promotion is waiting
         if file.is_archival and file in self._problems:
             return ARCHIVE_PAUSE_PASSES
         return EPHEMERAL_PAUSE_PASSES if self._uses_ephemeral_strategy(file.game, file.name) else PAUSE_PASSES

@@ -58,6 +58,7 @@ class RefusalLog:
         self._peers: OrderedDict[str, _PeerLogBudget] = OrderedDict()  # by peer, the latest at the end
         self._suppressed = 0  # unlogged refusals of peers that have lost their bucket
         self.counts: Counter[str] = Counter()  # all refusals, by code
+        self.expected_codes = frozenset[str]()  # these refusals are logged as information instead of warnings
 
     def record(self, refusal: Refusal, method: str, target: str, address: str) -> None:
         """Log a refusal, or only count it if the rate limit is reached."""
@@ -73,7 +74,8 @@ class RefusalLog:
         ellipsis = "..." if len(target) > PATH_CHARS_MAX else ""
         request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {path_text}{ellipsis}"
         suppressed_note = f" ({peer.suppressed} earlier ones were not logged)" if peer.suppressed else ""
-        logger.warning("refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, suppressed_note)
+        level = logging.INFO if refusal.code in self.expected_codes else logging.WARNING
+        logger.log(level, "refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, suppressed_note)
         peer.suppressed = 0
 
     def flush(self) -> None:

@@ -283,13 +283,13 @@ def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path:
     run(tmp_path, test)
 
 
-def test_a_gauntlet_that_is_not_listed_yet_is_requested_again_in_the_next_pass(tmp_path, caplog):
+def test_a_gauntlet_that_is_not_listed_yet_is_requested_again_soon(tmp_path, caplog):
     async def test(world):
         world.mesh.cluster.train_and_gate(digest(7), result="a" * 16)
-        for _ in range(3):
+        for _ in range(10):
             await world["n2"].exchange.models.fetch_missing()
         attempts = [record for record in caplog.records if f"gauntlet {'a' * 16} of" in record.getMessage()]
-        assert [record.levelname for record in attempts] == ["INFO", "WARNING"]
+        assert [record.levelname for record in attempts] == ["INFO", "INFO", "INFO", "WARNING"]
 
     caplog.set_level("INFO", logger="p2p.exchange.replication.model_sync")
     run(tmp_path, test)

@@ -205,7 +205,7 @@ def test_the_gpus_of_a_dead_member_do_not_allow_more_runs(cluster: StateBuilder)
 def test_runs_of_other_configurations_count_up_to_the_limit(cluster: StateBuilder):
     cluster.count_games(300)
     cluster.enqueue(training(OTHER_GAME))
-    assert why(cluster, coordinator(GAME, OTHER_GAME)) == "1 training runs of other games are in progress"
+    assert why(cluster, coordinator(GAME, OTHER_GAME)) == "another game is being trained"
     assert asked(cluster, coordinator(GAME, OTHER_GAME, max_concurrent_jobs=2)) == [GAME]
 
 
@@ -213,7 +213,7 @@ def test_two_configurations_that_are_ready_at_once_do_not_pass_the_limit_togethe
     cluster.count_games(300)
     cluster.count_games(300, game=OTHER_GAME)
     assert asked(cluster, coordinator(GAME, OTHER_GAME)) == [GAME]
-    assert why(cluster, coordinator(GAME, OTHER_GAME), OTHER_GAME) == "1 training runs of other games are in progress"
+    assert why(cluster, coordinator(GAME, OTHER_GAME), OTHER_GAME) == "another game is being trained"
     assert asked(cluster, coordinator(GAME, OTHER_GAME, max_concurrent_jobs=2)) == [GAME, OTHER_GAME]
 
 

@@ -31,6 +31,15 @@ def test_a_line_has_what_is_needed_escaped_and_cut(caplog: pytest.LogCaptureFixt
     assert all(line.isascii() and line.isprintable() for line in (first, second))
 
 
+def test_an_expected_refusal_is_no_warning(caplog):
+    caplog.set_level(logging.INFO)
+    log = RefusalLog(Clock())
+    log.expected_codes = frozenset({"not_found"})
+    for refusal in Refusal("not_found", 404, "no"), REFUSAL:
+        log.record(refusal, "GET", "/manifest", "192.0.2.1")
+    assert [record.levelname for record in caplog.records] == ["INFO", "WARNING"]
+
+
 def test_one_peer_gets_so_many_lines_and_the_rest_is_counted_and_told(caplog: pytest.LogCaptureFixture):
     clock = Clock()
     log = RefusalLog(clock)
