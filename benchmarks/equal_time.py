@@ -20,6 +20,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import build_player
+from ringrift_core.players.search_player import SearchPlayer
 
 SPRT_BLOCKS = 128  # blocks between two evaluations of the test
 
@@ -27,11 +28,13 @@ SPRT_BLOCKS = 128  # blocks between two evaluations of the test
 class MeteredPlayer:
     """A player that counts its decisions and their CPU time."""
 
-    def __init__(self, name: str, key: ConfigKey, rng: np.random.Generator) -> None:
+    def __init__(self, name: str, key: ConfigKey, rng: np.random.Generator, *, varies: bool = False) -> None:
         self.name = name
         self.cpu_s = 0.0
         self.decisions = 0
         self._player = build_player(name, key, rng)
+        if varies and isinstance(self._player, SearchPlayer):
+            self._player.enable_variety()
         self._player.choose(GameBatch.start(key, 1), np.arange(1))  # loads the kernels
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
