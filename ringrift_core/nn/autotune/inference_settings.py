@@ -1,6 +1,6 @@
 """Chooses the device of a net, and the precision and batch size with which it evaluates positions fastest there.
 
-bf16 and int8 are faster than fp32 on processors with instructions for them and slower on others, so all are measured.
+bf16 and int8 are faster than fp32 on processors with instructions for them and slower on others, so they are timed.
 fp16 is for GPUs without fast bf16.
 """
 
@@ -27,6 +27,7 @@ from ringrift_core.nn.autotune.speed_measurement import (
 )
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.gpu_transfer import CPU
+from ringrift_core.nn.kernels.int8_tile import FEATURES
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions
@@ -64,7 +65,7 @@ def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
     positions = random_positions(net, batches[-1])
-    precisions = supported_precisions(device)
+    precisions = _candidate_precisions(device)
     timings: list[TunedSettings] = []
 
     def time_batches(precision: str) -> list[TunedSettings]:
@@ -90,6 +91,18 @@ def benchmark_inference(net: Net, device: torch.device) -> TunedSettings:
     if "fp16" not in precisions:
         return choice
     return fp16_if_faster(best["fp32"], best["bf16"], lambda: _smallest_fast_batch(time_batches("fp16"))) or choice
+
+
+def _candidate_precisions(device: torch.device) -> dict[str, torch.dtype]:
+    """Leave out fp32 on a CPU with fast int8.
+
+    In full batches it can come close enough to win a disturbed measurement. In the small batches of a match it is
+    several times slower.
+    """
+    precisions = dict(supported_precisions(device))
+    if device.type == CPU and "+avx2" in FEATURES:
+        del precisions["fp32"]
+    return precisions
 
 
 def _smallest_fast_batch(timings: list[TunedSettings]) -> TunedSettings:

@@ -54,6 +54,14 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
     assert choice.positions_per_s > 0
 
 
+@pytest.mark.parametrize(("features", "precision"), [({"+avx2"}, "int8"), ({"+neon"}, "fp32")])
+def test_a_disturbed_measurement_does_not_replace_fast_int8_by_fp32(monkeypatch, features, precision):
+    speeds = {"int8": 100.0, "fp32": 150.0, "bf16": 10.0}
+    monkeypatch.setattr(inference_settings, "measure_throughput", lambda once, *_: speeds[once.func.__self__.precision])
+    monkeypatch.setattr(inference_settings, "FEATURES", features)
+    assert benchmark_inference(random_net("hex8_2p"), CPU).precision == precision
+
+
 def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
     monkeypatch.setattr(inference_settings, "get_tuned_settings", lambda *_: TunedSettings("int8", 64, 100.0))
     key = ConfigKey.parse("hex8_2p")
