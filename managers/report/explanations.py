@@ -3,7 +3,7 @@
 import math
 
 from managers.cluster.usage_records import GpuEfficiency, WasteCause
-from managers.deciders.learning.pacing import GROUP_BATCH_MAX, SIMS_MIN, LearningLoopTuner
+from managers.deciders.learning.pacing import GROUP_BATCH_MAX, LearningLoopTuner
 from managers.deciders.scheduling.ddp_groups import DdpGroupPlanner
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES
 from managers.deciders.scheduling.training_limits import diloco_machines_max
@@ -86,7 +86,7 @@ def describe_learning_settings(state: ClusterState, pace: LearningLoopTuner, gam
     sims = pace.choose_sims(state, game)
     run = pace.choose_run_size(state, game)
     selfplay_text = f"A {size} net is playing with {sims} simulations per decision"
-    if settings.selfplay.sims == "auto" and sims > SIMS_MIN:
+    if settings.selfplay.sims == "auto" and sims > pace.min_sims(state, game):
         selfplay_text += ", because training could not keep up if games were played faster"
     multi_node_text = _describe_multi_node_training(state, settings)
     if settings.training.steps == "auto":

@@ -49,7 +49,7 @@ class SelfplaySettings(SettingsSection):
     )
     sims: Annotated[Sims | Literal["auto"], AutoNumberAnnotation(16)] = Field(
         default="auto",
-        description="simulations per decision in a full search; auto: 16, or more if training falls behind",
+        description="simulations per decision in a full search; auto: 16 or 32, or more if training falls behind",
     )
     cheap_sims: int | None = Field(
         default=None, ge=0, le=100_000, description="simulations in a fast search; null: a quarter of `sims`"
@@ -59,7 +59,7 @@ class SelfplaySettings(SettingsSection):
         gt=0,
         le=1,
         description=(
-            "share of searches that are full rather than fast; null: 1 if `sims` is below 32 or a young loop on CPUs "
+            "share of searches that are full rather than fast; null: 1 if `sims` is below 32 or a loop on CPUs "
             "has chosen it, otherwise 0.3"
         ),
     )
@@ -73,7 +73,13 @@ class SelfplaySettings(SettingsSection):
         description="decisions per game that are sampled from the search result; after those, the best move is played",
     )
     search_version: int = Field(
-        default=1, ge=1, le=2, description="version of the search with which nets play; 1 in state schema 1"
+        default=1,
+        ge=1,
+        le=2,
+        description=(
+            "version of the search with which nets play; 1 in state schema 1. If it is not set, CPUs use 2 to improve "
+            "the bundled nets of square8_2p and hex8_2p"
+        ),
     )
     target_weight: float | None = Field(
         default=None,

@@ -12,9 +12,12 @@ from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
 
+from managers.deciders.learning.evaluation_budget import is_short_of_cores
 from managers.deciders.learning.traffic_budgets import min_new_net_interval_s
 from managers.deciders.learning.young_loop import choose_deeper_sims, is_young, needs_fast_feedback
+from managers.deciders.scheduling.cpu_trainers import is_small_cpu_cluster
 from managers.deciders.scheduling.ddp_groups import DDP_SHARE_S, DdpGroupPlanner
+from managers.deciders.scheduling.expert_search import EXPERT_SEARCH_VERSION, EXPERT_SIMS_MIN, needs_expert_search
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, job_devices_max
 from managers.deciders.scheduling.training_limits import (
     GPUS_PER_TRAINER,
@@ -163,11 +166,14 @@ class LearningLoopTuner:
         configured = self.settings.selfplay.sims
         if configured != "auto":
             return configured
+        sims_min = self.min_sims(state, game)
         if needs_fast_feedback(state, self.settings, game):
-            return choose_deeper_sims(state, self.settings, game) or SIMS_MIN
+            return choose_deeper_sims(state, self.settings, game) or sims_min
+        if is_short_of_cores(state, self.settings) and is_small_cpu_cluster(state):
+            return sims_min  # one trainer keeps up, and the rates that games reach during their turns do not add up
 
         latest_search = next(_recent_search_depths(state, game), None)
-        sims = SIMS_MIN if latest_search is None else max(SIMS_MIN, latest_search.sims)
+        sims = sims_min if latest_search is None else max(sims_min, latest_search.sims)
         speeds = self.learning_speeds(state)
         speed = speeds.get(game)
         if speed is None or not speed.rows_per_s:
@@ -198,18 +204,29 @@ class LearningLoopTuner:
         # can show half of the true rate.
         mean_load = self._training_time_share(replace(speed, rows_per_s=speed.mean_rows_per_s))
         unit_load = max(unit_load, mean_load / self._samples_per_sim(sims))
-        while is_exact and sims > SIMS_MIN and unit_load * self._samples_per_sim(sims // 2) < LOAD_LOW:
-            sims = max(SIMS_MIN, sims // 2)
+        while is_exact and sims > sims_min and unit_load * self._samples_per_sim(sims // 2) < LOAD_LOW:
+            sims = max(sims_min, sims // 2)
         return sims
+
+    def min_sims(self, state: ClusterState, game: str) -> int:
+        """Return the simulations that the loop chooses while training keeps up."""
+        return EXPERT_SIMS_MIN if needs_expert_search(state, self.settings, game) else SIMS_MIN
+
+    def choose_search_version(self, state: ClusterState, game: str) -> int:
+        """Choose the search with which nets play selfplay games."""
+        if needs_expert_search(state, self.settings, game):
+            return EXPERT_SEARCH_VERSION
+        return min(self.settings.selfplay.search_version, state.common_search_version)
 
     def choose_full_share(self, state: ClusterState, game: str) -> float | None:
         """Choose the share of full searches; None leaves it to the job.
 
-        Cheap searches make more games, but a young loop needs its next samples sooner.
+        Cheap searches make more games, but a loop on CPUs is short of samples.
         """
         selfplay = self.settings.selfplay
         is_default = selfplay.full_share is None and selfplay.cheap_sims is None
-        return 1.0 if is_default and choose_deeper_sims(state, self.settings, game) else selfplay.full_share
+        is_deeper = needs_expert_search(state, self.settings, game) or choose_deeper_sims(state, self.settings, game)
+        return 1.0 if is_default and is_deeper else selfplay.full_share
 
     def _current_run_load(self, state: ClusterState, game: str, speed: TrainingAndSelfplayRates) -> float:
         """Return a lower bound on the load since the active run was queued, scaled to one sample per simulation.

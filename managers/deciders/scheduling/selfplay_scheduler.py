@@ -266,9 +266,10 @@ class SelfplayScheduler:
             drawn_decisions=selfplay.drawn_decisions,
             opponents=tuple(SelfplayOpponent(model=name, share=share) for name, share in opponents),
         )
-        if is_bootstrap or min(selfplay.search_version, state.common_search_version) == 1:
+        search_version = self._tuner.choose_search_version(state, game)
+        if is_bootstrap or search_version == 1:
             return task
-        return task.model_copy(update=selfplay.model_dump(include={"search_version", "target_weight"}))
+        return task.model_copy(update={"search_version": search_version, "target_weight": selfplay.target_weight})
 
 
 def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> Mapping[str, float]:

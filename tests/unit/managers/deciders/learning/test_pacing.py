@@ -244,6 +244,16 @@ def test_a_trainer_that_several_configurations_share_counts_for_all_of_them(clus
     assert pace(GAME, OTHER_GAME).choose_sims(cluster.state, GAME) == 32
 
 
+@pytest.mark.parametrize(("gpus", "sims"), [(0, 16), (1, 32)])
+def test_the_rates_of_games_that_take_turns_on_two_cores_do_not_add_up(gpus, sims):
+    cluster = LearningState()
+    cluster.join(cores=2, gpus=gpus)
+    busy(cluster, 16, 2_000_000)
+    for _ in range(2):
+        cluster.run(rows=2_000_000, between_s=300, took_s=300, samples=3_000_000, game=OTHER_GAME)
+    assert pace(GAME, OTHER_GAME, "hex8_4p").choose_sims(cluster.state, GAME) == sims
+
+
 def test_the_search_stays_when_the_net_of_another_configuration_grows(cluster: LearningState):
     busy(cluster, 32, 200_000)
     for _ in range(2):
