@@ -13,6 +13,7 @@ from managers.report.summary.records import (
 from managers.report.text_format import count_with_noun, join_names
 from managers.state.records.ladder_ratings import LadderRating
 from managers.state.records.learners import REIGNS_MAX, Learner, Reign
+from managers.state.records.rating_lookups import result_against_bundled
 from ringrift_core.evaluation.ratings.estimates import BundledNetResult
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.ladder import EXPERT_ELOS
@@ -58,15 +59,17 @@ def compare_strength(learner: Learner, since: float) -> StrengthComparison:
     else:
         change = StrengthChange.NO_MEASURED_GAIN
 
+    opponent = now.vs_bundled.opponent  # an upgrade can bring another bundled net
+    result_then = then.vs_bundled if then is not None and then.vs_bundled.opponent == opponent else None
     return StrengthComparison(
         change=change,
-        then=None if then is None or change is StrengthChange.BEHIND else then.vs_bundled,
+        then=None if change is StrengthChange.BEHIND else result_then,
         now=now.vs_bundled,
         elo_change=_measure_elo_change(change, then, now),
         has_unrated_champion=has_unrated_champion,
         new_champions=len(new_reigns),
         is_partial=learner.reigns[0].replaced is not None and since < learner.reigns[0].at,
-        curve=_build_curve(learner, start_reign or reigns[0]),
+        curve=_build_curve(learner, start_reign or reigns[0], opponent),
     )
 
 
@@ -135,12 +138,12 @@ def _measure_elo_change(change: StrengthChange, then: LadderRating | None, now: 
     return elo_change if agrees else None
 
 
-def _build_curve(learner: Learner, start_reign: Reign) -> tuple[WinRatePoint, ...]:
-    """List the win rates of the champions from `start_reign` on. Thinning keeps the first and the last."""
+def _build_curve(learner: Learner, start_reign: Reign, opponent: str) -> tuple[WinRatePoint, ...]:
+    """List the win rates against `opponent` from `start_reign` on. Thinning keeps the first and the last."""
     points = []
     for reign in learner.reigns:
-        if reign.seq >= start_reign.seq and (rating := learner.ladder_ratings.get(reign.sha256)) is not None:
-            result = rating.vs_bundled
+        result = result_against_bundled(learner, reign.sha256)
+        if reign.seq >= start_reign.seq and result is not None and result.opponent == opponent:
             points.append(WinRatePoint(at=reign.at, share=result.share, low=result.low, high=result.high))
     if len(points) <= CURVE_POINTS_MAX:
         return tuple(points)

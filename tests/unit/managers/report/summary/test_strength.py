@@ -50,6 +50,15 @@ def test_a_period_starts_with_the_champion_of_that_time():
     assert result.change == "no_measured_gain"
 
 
+def test_win_rates_against_different_bundled_nets_are_not_shown_together():
+    (learner,) = night_with(130, 170).learners.values()
+    rating = learner.ladder_ratings[learner.champion]
+    result = rating.vs_bundled.model_copy(update={"opponent": "expert-v99"})
+    ratings = {**learner.ladder_ratings, learner.champion: rating.model_copy(update={"vs_bundled": result})}
+    comparison = compare_strength(learner.model_copy(update={"ladder_ratings": ratings}), 0.0)
+    assert (comparison.change, comparison.then, len(comparison.curve)) == ("stronger", None, 1)
+
+
 def test_adopting_the_bundled_net_is_not_a_gain():
     night = night_with(20, is_adopted=False)
     night.adopt(GAME, hour=2)
