@@ -58,8 +58,8 @@ def gradients(net: Net, key: str) -> dict[str, Tensor]:
     for _ in range(STEPS):
         optimiser.zero_grad()
         found = net(inputs, auxiliary=True)
-        parts = (found.logits, found.win, found.score, found.ownership)
-        torch.stack([(part - 1).square().mean() for part in parts]).sum().backward()
+        parts = (found.logits, found.win, found.score, found.ownership, found.finish)
+        torch.stack([(part - 1).square().mean() for part in parts if part is not None]).sum().backward()
         for name, weight in net.named_parameters():
             sums[name] += weight.grad.abs()
         optimiser.step()
@@ -71,7 +71,7 @@ def new_channels(sums: Tensor, name: str, old: int, channels: int) -> list[Tenso
     found = (
         [sums[old:].flatten(1).sum(1) if sums.dim() > 1 else sums[old:]] if name.startswith(("stem", "blocks")) else []
     )
-    if sums.dim() > 1 and not name.startswith(("stem", "win", "score")):
+    if sums.dim() > 1 and not name.startswith(("stem", "win", "score", "finish")):
         read = sums[:, : 2 * channels].transpose(0, 1).flatten(1).sum(1)
         found.append(read.view(-1, channels)[:, old:])
     return found

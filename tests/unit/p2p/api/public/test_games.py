@@ -135,7 +135,8 @@ def test_the_expert_plays_on_a_node_without_nets(tmp_path: Path):
                 await asyncio.sleep(0.05)
                 state = await node.request("GET", f"/play/{state['id']}")
             assert (state["seats"][0]["name"], state["seats"][0]["sims"]) == ("expert", 4)
-            assert sum(it["visits"] for it in state["plies"][0]["searched"]) == 4
+            # Verification may exceed the budget by a quarter.
+            assert sum(it["visits"] for it in state["plies"][0]["searched"]) in {4, 5}
 
     asyncio.run(run())
 
