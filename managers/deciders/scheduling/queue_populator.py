@@ -19,6 +19,7 @@ from managers.deciders.scheduling.job_dispatcher import NO_HEARTBEATS, NO_UNFIT
 from managers.deciders.scheduling.job_resources import process_memory_bytes
 from managers.deciders.scheduling.selfplay_scheduler import (
     BOOTSTRAPPED,
+    OUTDATED_JOBS,
     GameAssignment,
     SelfplayScheduler,
     SelfplayShareBalance,
@@ -39,7 +40,6 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.jobs.spec import PLAYOUT_CAP_SIMS_MIN
 
 SELFPLAY_PRIORITY = 50
-OUTDATED_JOBS = 4  # a job that was queued with an earlier net ends after this many time slices
 SURPLUS_MAX = 64  # this many jobs may stay queued without a free core, since absent nodes often come back
 PASS_MAX = 1000  # most jobs that one pass queues, or cancels as surplus; the next pass follows at once
 ACTIVE_MAX = QUEUED_MAX - 1000  # the rest of the queue is kept for training runs, gauntlets and canaries

@@ -42,6 +42,7 @@ IMBALANCE = 1.5
 ENDED_JOBS_MAX = 2000  # this many ended jobs are searched for the game that an idle machine played last
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
+OUTDATED_JOBS = 4  # a job that was queued with an earlier net ends after this many time slices
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
 # The window is also long enough for this many time slices of a configuration that gets the minimum share of one core.
 USAGE_WINDOW_ROUNDS = 2.0
@@ -207,10 +208,14 @@ class SelfplayScheduler:
 
     def core_seconds(self, job: Job, now: float) -> float:
         """Core-seconds that a job has taken; for one that has not ended, at least those of its planned time."""
+        slice_s = 60 * self._settings.selfplay.minutes_per_job
         if job.ended_at is None:
             started = now if job.started_at is None else job.started_at
-            return job.cores * max(60 * self._settings.selfplay.minutes_per_job, now - started)
-        return 0.0 if job.started_at is None else job.cores * (job.ended_at - job.started_at)
+            return job.cores * max(slice_s, now - started)
+        if job.started_at is None:
+            return 0.0
+        # Few jobs run longer than this, unless their machine was asleep or the cluster was stopped.
+        return job.cores * min(OUTDATED_JOBS * slice_s, job.ended_at - job.started_at)
 
     def has_enough_bootstrap_games(self, state: ClusterState, game: str, now: float) -> bool:
         """Whether the heuristic has played enough for the first net: more games would crowd out those of that net."""

@@ -315,3 +315,14 @@ def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champi
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
     cluster.complete(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
     assert scheduler_of().choose_model(cluster.state, GAME) == A
+
+
+def test_a_night_in_which_the_cluster_was_off_does_not_cost_a_game_its_turns():
+    cluster = StateBuilder("a")
+    cluster.join(cores=1)
+    scheduler = SelfplayScheduler(build_settings(GAME, OTHER_GAME))
+    job = cluster.enqueue(scheduler.build_task(cluster.state, GAME))
+    cluster.start_job(job)
+    cluster.advance(12 * 3600)
+    cluster.do(Cancel(job=job, reason="its time is up"))
+    assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 40 * 60
