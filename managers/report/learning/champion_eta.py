@@ -171,7 +171,9 @@ def candidate_stage(
     compiled_share = None if new_games else eta.kernel_compile_progress(game)
     if compiled_share is not None:
         return CandidateStage(number=0, share=0.0, text=upper_first(format_compile_progress(compiled_share)))
-    share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
+    if new_games >= games_wanted:
+        return CandidateStage(number=0, share=1.0, text=f"{new_games:,} new games, enough to train")
+    share = max(0.0, new_games / games_wanted)
     return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
 
 

@@ -16,7 +16,7 @@ def step(
 def test_a_champion_comes_by_games_training_gauntlet_and_promotion():
     loop = single_node()
     assert step(loop) == CandidateStage(number=0, share=0.25, text="30 of 120 new games")
-    assert step(loop, 500).share == 1.0
+    assert step(loop, 500) == CandidateStage(number=0, share=1.0, text="500 new games, enough to train")
     loop.finish_gauntlet(loop.add_candidate(digest(1), took_s=100), "failed", elo=1400, took_s=200)
     job = loop.enqueue_training()
     assert step(loop) == CandidateStage(
