@@ -197,6 +197,7 @@ DELIBERATE = {
         "Beyond 16 per game, rented machines are divided evenly instead of by shares. One GPU in 16 trains.",
         "Tuning: gauntlets are rarer with fewer cores than games, and so are slow canaries at the default interval.",
         "Tuning: with fewer cores than games, gauntlets on the large boards have a default cap of 256 games.",
+        "Tuning: CPUs improve two bundled nets with search 2, and games that share a few cores keep their depth.",
         "The rollout skips hosts that are switched off.",
         "Gauntlets play no calibration matches, and the undocumented functions for them are gone.",
         "Without --game, `promote` uses the cluster's game; it asks for one if there are several and none is hex8_2p.",
