@@ -1,7 +1,7 @@
 """Decides which games continue from their bundled net with the search that trained it; pure.
 
-A net learns only from a search that plays better than it does. The default search of selfplay is the cheapest, and has
-little left to teach the nets that have already learned from a better one.
+A net learns only from a search that plays better than it does. The default search of selfplay is the cheapest, and
+shows no gain for the nets that have already learned from a better one.
 """
 
 from managers.deciders.scheduling.cpu_trainers import has_working_gpu
@@ -14,7 +14,7 @@ EXPERT_SIMS_MIN = 32
 
 
 def needs_expert_search(state: ClusterState, settings: Settings, game: str) -> bool:
-    """Whether selfplay uses that search. GPUs search more deeply instead, because its solver would keep them idle."""
+    """Whether selfplay uses that search. Its benefit is measured on CPUs only, so GPUs keep the default."""
     selfplay = settings.selfplay
     is_default = selfplay.sims == "auto" and "search_version" not in selfplay.model_fields_set
     if not is_default or selfplay.bootstrap != "expert" or game not in EXPERT_SEARCH_GAMES:
