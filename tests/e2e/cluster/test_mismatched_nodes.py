@@ -92,24 +92,22 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     monkeypatch.delenv("ODD_RULES")
     monkeypatch.setenv("ODD_PROTOCOL", str(PROTOCOL_OLDEST - 1))
     cluster.start("e", "abc", COMPUTES, module=("-m", ODD))
-    refused = cluster.processes.pop("e")
     monkeypatch.delenv("ODD_PROTOCOL")
+    assert cluster.wait_for_exit("e") != 0
+    assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
 
     leader = str(grown[0]["leader_id"])
     cluster.until(lambda _found: "plays by other rules" in str(peer(cluster.request(leader), "d").get("unfit")))
     own = cluster.request("c")["self"]
     assert isinstance(own, dict)
     assert "node.disk_floor_gb" in str(own["unfit"])
-    if leader != "c":
-        assert "node.disk_floor_gb" in str(peer(cluster.request(leader), "c")["unfit"])
-    assert refused.wait(60.0) != 0
-    assert "but this cluster needs at least" in (cluster.folder / "e.log").read_text()
+    if leader != "c":  # until it polls the voters again, the leader may still show that c waits for an election
+        cluster.until(lambda _: "node.disk_floor_gb" in str(peer(cluster.request(leader), "c").get("unfit")))
 
     cluster.kill("d")  # its disk is gone with it; a node of that name comes back with another key
     shutil.rmtree(cluster.folder / "d")
     cluster.start("d", "abc")
-    lost = cluster.processes.pop("d")
-    assert lost.wait(60.0) != 0
+    assert cluster.wait_for_exit("d") != 0
     assert (
         "the name d is already in use: choose another (--node-id), or restore that node's identity/node.key"
         in (cluster.folder / "d.log").read_text()

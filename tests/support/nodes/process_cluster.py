@@ -83,9 +83,13 @@ class ProcessCluster:
 
     def stop(self, name: str) -> None:
         """End a node in good order."""
-        process = self.processes.pop(name)
-        process.send_signal(signal.SIGTERM)
-        process.wait(WAIT_S)
+        self.processes[name].send_signal(signal.SIGTERM)
+        self.wait_for_exit(name)
+
+    def wait_for_exit(self, name: str) -> int:
+        """Return a node's exit code. If it does not exit in time, it stays listed, so that `end` stops it."""
+        self.processes[name].wait(WAIT_S)
+        return self.processes.pop(name).returncode
 
     def freeze(self, name: str) -> None:
         """Stop a node and its children, as a machine that hangs: its connections stay, it says nothing."""
