@@ -229,20 +229,22 @@ class TrainingCoordinator:
         """Return why no run can be queued now, or None if one can. `others` counts runs about to be queued."""
         if game in self._settings.paused_games:
             return wait_condition(game, "training", f"{game} is paused")
-        reason = self._busy_reason(state, game, others)
+        reason = self._own_run_reason(state, game)
         failures_max = self._settings.safety.max_consecutive_failures
         if reason is None:
             if (pause := backoff_condition(state, game, "training", now, failures_max)) is not None:
                 return pause
-            reason = self._not_due_reason(state, game, now)
+            reason = self._not_due_reason(state, game, now) or self._other_runs_reason(state, others)
         return None if reason is None else wait_condition(game, "training", reason)
 
-    def _busy_reason(self, state: ClusterState, game: str, others: int) -> str | None:
-        running = [job for job in state.jobs.active.values() if job.kind == "training"]
-        own_run = next((job for job in running if job.game == game), None)
-        if own_run is not None:
-            return f"{own_run.id} is queued" if own_run.status is JobStatus.QUEUED else "a training run is in progress"
-        count = len(running) + others
+    def _own_run_reason(self, state: ClusterState, game: str) -> str | None:
+        run = next(iter(state.jobs.active_for_game(game, "training")), None)
+        if run is None:
+            return None
+        return f"{run.id} is queued" if run.status is JobStatus.QUEUED else "a training run is in progress"
+
+    def _other_runs_reason(self, state: ClusterState, others: int) -> str | None:
+        count = sum(job.kind == "training" for job in state.jobs.active.values()) + others
         if not count or count < concurrent_runs_max(state, self._settings):
             return None
         return "another game is being trained" if count == 1 else f"{count} other games are being trained"

@@ -209,6 +209,12 @@ def test_runs_of_other_configurations_count_up_to_the_limit(cluster: StateBuilde
     assert asked(cluster, coordinator(GAME, OTHER_GAME, max_concurrent_jobs=2)) == [GAME]
 
 
+def test_a_game_that_lacks_games_does_not_blame_the_run_of_another(cluster: StateBuilder):
+    cluster.count_games(10)
+    cluster.enqueue(training(OTHER_GAME))
+    assert why(cluster, coordinator(GAME, OTHER_GAME)).endswith("new games")
+
+
 def test_two_configurations_that_are_ready_at_once_do_not_pass_the_limit_together(cluster: StateBuilder):
     cluster.count_games(300)
     cluster.count_games(300, game=OTHER_GAME)
