@@ -1,6 +1,6 @@
 """Tests whether nets should replace the bundled ones, and prints the figures for the model card as JSON.
 
-    python -m benchmarks.bundled_nets 'benchmarks/nets/improve-{game}.pth' expert-v2 RESULTS.jsonl [GAME ...]
+    python -m benchmarks.bundled_nets 'FOLDER/{game}.pth' expert-v3 RESULTS.jsonl [GAME ...]
 
 A net plays its predecessor from the opening book, and from the empty board with the variety that people meet. Both nets
 also play an unrelated opponent from the same openings, because a net can learn to beat just its ancestor.

@@ -29,11 +29,12 @@ from ringrift_core.evaluation.ratings.joint_fit import ANCHOR_ELO
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.players.ladder import LADDER_SEARCH, RATED_PLAYERS, REFERENCE, TABLE_FILE
-from ringrift_core.players.names import NOISY_EXPERTS
+from ringrift_core.players.names import EXPERT_V3, NET_SIMS, NOISY_EXPERTS
 
 RESULTS_FILE = Path(__file__).parents[1] / "docs" / "learning" / "ladder.jsonl"
 SMALL_BOARDS = ("square8", "hex8")
 NO_NET = "random:64"
+LATER_EXPERT = f"{EXPERT_V3}:{NET_SIMS}"
 # The first player meets copies of the second, as a rated net meets a rung.
 EXPERT_PAIRS = ((REFERENCE, "expert-v2:16"), (REFERENCE, "expert-v2:4"), ("expert-v2:16", "expert-v2:4"))
 LEVEL_PAIRS = (("expert-v2:4", "level:advanced"), ("level:advanced", "level:intermediate"))
@@ -83,6 +84,7 @@ def plan_matches(key: ConfigKey) -> Iterator[tuple[str, str, int]]:
         pairs.append(("expert-v2:16", NO_NET))
         games = 64 if key.players == 2 else 36
     yield from ((player, opponent, games) for player, opponent in pairs)
+    yield LATER_EXPERT, REFERENCE, 400 if key.board_type in SMALL_BOARDS else 100
     # With more players a game says less, and these games are cheap.
     cheap_games = games if key.players == 2 else max(games, 144)
     yield from ((player, opponent, cheap_games) for player, opponent in PAIRS_WITHOUT_SEARCH)
@@ -140,7 +142,7 @@ def fit_distances(results: Sequence[PairResult], players: int) -> dict[str, tupl
 
 def format_lines(key: ConfigKey, distances: dict[str, tuple[float, float]], reference_elo: float) -> dict[str, str]:
     """The table's line for each player, the weakest first."""
-    rungs = {"expert-v2:256", REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
+    rungs = {LATER_EXPERT, "expert-v2:256", REFERENCE, "expert-v2:16", *lower_rungs(key), NO_NET}
     return {
         name: f"{key},{name},{reference_elo + distance:.0f},{margin:.0f},{'yes' if name in rungs else 'no'}\n"
         for name, (distance, margin) in sorted(distances.items(), key=lambda item: item[1])

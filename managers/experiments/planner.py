@@ -12,15 +12,16 @@ from managers.experiments.schemas import GAMES_MAX, SEEDS_MIN, ExperimentRequest
 from managers.report.learning.durations import NET_GAME, scale_cost_to_board_size
 from managers.state.cluster_state import ClusterState
 from managers.state.records.experiments import ExperimentPlan
-from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign
+from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign, TrialPlayer
 from managers.state.reducers.apply_command import derive_seed
 from managers.state.schema import require_schema
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_cost import inference_multiplications
-from ringrift_core.players.names import EXPERT, EXPERT_V2, parse_player
+from ringrift_core.players.names import EXPERT, NEWEST_EXPERT, VERSIONED_EXPERTS, parse_player
 
+EXPERT_NAMES_SCHEMA = 3  # earlier releases would take the names after expert-v1 for files
 # The time to start a process, or a run in it.
 CPU_START_S = 5.0
 GPU_START_S = 30.0
@@ -93,8 +94,7 @@ def plan_experiment(
     game = str(key)
     learner = state.learner(game)
     arms = plan_training_arms(request, state, settings, game) if request.variants else plan_match_arms(request, learner)
-    if any(arm.player.built_in == EXPERT_V2 for arm in arms):  # a node of 0.4.0 would take the name for a file
-        require_schema(state.schema_version, 3, f"an experiment with {EXPERT_V2}")
+    players = tuple(_pin_expert(arm.player, state.schema_version) for arm in arms)
 
     # Estimate the cost, and fit the number of trials and games to the budget.
     on_gpu = cluster_trial_slots(state, settings, unfit, needs_gpu=True) > 0
@@ -115,7 +115,7 @@ def plan_experiment(
 
     design = TrialDesign(
         game=game,
-        players=tuple(arm.player for arm in arms),
+        players=players,
         runs=tuple(arm.run for arm in arms if arm.run is not None),
         trials=trials,
         blocks=blocks,
@@ -136,6 +136,15 @@ def plan_experiment(
 def format_cost(seconds: float, unit: str) -> str:
     """Slot time for people, such as "2.5 GPU-hours"."""
     return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
+
+
+def _pin_expert(player: TrialPlayer, schema: int) -> TrialPlayer:
+    """Give `expert` its versioned name where all nodes know it, so that an upgrade does not change the player."""
+    if player.built_in in VERSIONED_EXPERTS[1:]:
+        require_schema(schema, EXPERT_NAMES_SCHEMA, f"an experiment with {player.built_in}")
+    if player.built_in == EXPERT and schema >= EXPERT_NAMES_SCHEMA:
+        return player.model_copy(update={"built_in": NEWEST_EXPERT})
+    return player
 
 
 def _estimate_trial_cost(model: TrialCostModel, arms: Sequence[PlannedArm], players: int) -> tuple[float, float]:

@@ -17,6 +17,7 @@ from ringrift_core.errors import InvariantError, TrainingError
 from ringrift_core.jobs import spec
 from ringrift_core.jobs.ddp.trusted_interface import find_interface
 from ringrift_core.play.recorded_game import KINDS
+from ringrift_core.players.names import EXPERT, EXPERT_V2
 from ringrift_core.training.run_files.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # interval between a job's shards on an own machine that may disappear at any time
@@ -180,6 +181,13 @@ def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str
     )
 
 
+def _resolve_trial_player(player: tasks.TrialPlayer, folder: NodeFolder) -> str:
+    if player.net:
+        return str(folder.net(player.net))
+    # An experiment has the plain name only if nodes of 0.4.0 may play some of its games, with their expert.
+    return EXPERT_V2 if player.built_in == EXPERT else player.built_in
+
+
 def _build_trial_spec(
     task: tasks.TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision
 ) -> spec.ExperimentTrialSpec:
@@ -189,9 +197,7 @@ def _build_trial_spec(
         training = _build_training_spec(run, folder, name, cores)
         runs.append(training.model_copy(update={**arm_fields, "registry": None, "rounds": None}))
     trained_nets = [str(run.out / CANDIDATE_FILE) for run in runs]
-    player_names = trained_nets or [
-        str(folder.net(player.net)) if player.net else player.built_in for player in task.players
-    ]
+    player_names = trained_nets or [_resolve_trial_player(player, folder) for player in task.players]
     return spec.ExperimentTrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
         players=tuple(f"{net}{player.search}" for net, player in zip(player_names, task.players, strict=True)),

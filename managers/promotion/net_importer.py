@@ -4,6 +4,7 @@ A request can name only files under the node's `models/`, and what net_resolver.
 """
 
 import asyncio
+import logging
 import os
 import re
 import sys
@@ -25,7 +26,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture_presets import ARCHS
 from ringrift_core.nn.formats.file_types import needs_conversion, read_net_size, read_net_version
-from ringrift_core.players.names import EXPERTS, expert_net_path
+from ringrift_core.players.names import EXPERT, EXPERT_V2, EXPERTS, expert_net_path, normalize_player_name
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import ADAPT, RECHECK, AdmittedNet, register_verified_net
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
@@ -37,6 +38,7 @@ CONVERSIONS_MAX = 100  # how many conversions are remembered
 READ_S = 180.0  # timeout for reading one net; importing torch takes most of it on a busy machine
 TEXT_CHARS_MAX = 500
 NEW_NETS_SCHEMA = 2  # releases with this state schema read nets of version 2, and of any size
+logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -168,7 +170,7 @@ class NetImporter:
 
         bundled_name = None if key is None else bundled_net_name(nets, model_path)
         if bundled_name:
-            return bundled_name
+            return choose_readable_expert(bundled_name, state.schema_version)
         try:
             return model_path_for_digest(resolve_net(nets, model_path).sha256)
         except UnknownNetError:
@@ -237,6 +239,14 @@ class NetImporter:
             return AdmittedNet.model_validate_json(child.stdout)
         except ValidationError:
             raise StorageError(f"{path}: cannot be read: the reader process returned an invalid result") from None
+
+
+def choose_readable_expert(name: str, schema: int) -> str:
+    """Replace `expert` by the last one of net version 1, if some members could not read it. Other names are kept."""
+    if normalize_player_name(name) != EXPERT or schema >= NEW_NETS_SCHEMA:
+        return name
+    logger.warning("using %s as %s, because the upgrade from 0.3.0 is not finalized", EXPERT_V2, EXPERT)
+    return EXPERT_V2
 
 
 def require_readable_net(path: Path, schema: int) -> None:

@@ -16,7 +16,14 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_cost import count_parameters
 from ringrift_core.nn.overflow_check import require_finite_outputs
 from ringrift_core.nn.weight_transfer import adapt_net_to_game, grow_net, upgrade_net_version
-from ringrift_core.players.names import EXPERT, EXPERTS, expert_net_path, net_file_path, normalize_player_name
+from ringrift_core.players.names import (
+    EXPERT,
+    EXPERT_V2,
+    EXPERTS,
+    expert_net_path,
+    net_file_path,
+    normalize_player_name,
+)
 from ringrift_core.text_normalization import normalize_keyword
 
 
@@ -73,9 +80,13 @@ def describe_checkpoint(path: Path, *, as_json: bool) -> str:
 
 
 def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
-    """Export the net in `source`, which must be for `game` if that is given; without a source, the game's expert."""
+    """Export the net in `source`, which must be for `game` if that is given.
+
+    The default is the last expert of net version 1, because released programs feed its inputs to the exported file.
+    """
     key = None if game is None else ConfigKey.parse_typed(game)
-    name = EXPERT if source is None else normalize_player_name(str(source))
+    name = EXPERT_V2 if source is None else normalize_player_name(str(source))
+    note = f" ({name}; `--from {EXPERT}` gives a stronger net with more inputs)" if source is None else ""
     if source is None or (name in EXPERTS and not source.is_file()):
         if key is None:
             raise InvalidArgumentError("choose a net with --from NET.pth, or the expert of a game with --game")
@@ -84,4 +95,4 @@ def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
     require_finite_outputs(source, checkpoint.net)
     export_net(checkpoint, path)
     net = checkpoint.net
-    return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}"
+    return f"wrote {path}: {net.arch.name} net for {net.key}, version {checkpoint.head.version}{note}"

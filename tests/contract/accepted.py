@@ -206,6 +206,7 @@ DELIBERATE = {
         "`experiment adopt` needs --force to replace a value that has changed since the experiment began.",
         "On state schema 1, `train --data-dir` makes net version 1 and `tournament --data-dir` uses search 1.",
         "On state schema 1, an upload or a follower refuses a net of version 2 at once, not in a promotion's ticket.",
+        "`expert` has stronger nets, of version 2. `expert-v2` is the player of 0.4, and stays the default export.",
         "The web game uses the bundled net in place of a weaker champion, and names bundled nets with their version.",
         "The web game's difficulties 9 and 10 use the best net and search 2; no difficulty plays a capture that hangs.",
         "In `play` and the dashboard, searches vary their decisions; a game with a person has a random default seed.",

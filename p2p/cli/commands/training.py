@@ -212,11 +212,15 @@ def _look_up_cluster(data_dir: Path) -> "ClusterLookup":
 
 
 def _locate_parent(parent: Path, data_dir: Path | None, game: str) -> Path:
+    from managers.promotion.net_importer import choose_readable_expert
     from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.players.names import net_file_path
 
     if data_dir is not None:
-        parent = Path(_look_up_cluster(data_dir).localize_player(str(parent), game))
+        cluster = _look_up_cluster(data_dir)
+        parent = Path(cluster.localize_player(str(parent), game))
+        if not parent.is_file():
+            parent = Path(choose_readable_expert(str(parent), cluster.schema))
     return net_file_path(parent, ConfigKey.parse(game))
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.net_importer import model_path_for_digest, require_readable_net
+from managers.promotion.net_importer import choose_readable_expert, model_path_for_digest, require_readable_net
 from managers.promotion.net_resolver import DIGEST_PREFIX, UnknownNetError, bundled_net_name
 from p2p.cli.cluster_lookup import ClusterLookup
 from p2p.cli.shared_options import resolve_game
@@ -32,6 +32,8 @@ def locate_model(cluster: ClusterLookup, path: Path, options: GameOptions, *, dr
     http = cluster.node.http
     if bundled_net_name((), str(path)) and (http is not None or bundled_net_name(cluster.nets, str(path))):
         key = cluster.choose_game(*options)
+        if http is None:
+            path = Path(choose_readable_expert(str(path), cluster.schema))
         path = resolve_model_argument(path, key, http)
     elif http is None:
         path, key = _locate_in_folder(cluster, path, options)

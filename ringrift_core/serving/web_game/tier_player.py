@@ -108,7 +108,7 @@ class TierPlayer:
 def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
     """List the tallest central placements if this is the empty board of square8_2p, and otherwise nothing.
 
-    In that position, expert-v1 and expert-v2 start an elimination race in a corner. They lose that race in turn 36,
+    In that position, expert-v1 to expert-v3 start an elimination race in a corner. They lose that race in turn 36,
     which is too far ahead for any search to see.
     """
     board = position.board

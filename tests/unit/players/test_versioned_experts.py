@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -9,12 +10,17 @@ import torch
 import ringrift
 from managers.experiments.planner import plan_experiment
 from managers.experiments.schemas import ExperimentRequest
+from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import resolve_model_path
+from managers.promotion.net_importer import NetImporter, resolve_model_path
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrialTask
 from managers.state.schema import NotFinalizedError
 from p2p.api.public.play import HumanPlayApi
 from p2p.api.schemas.requests import SeatPlayerSpec
-from p2p.cli.promotion.target import resolve_model_argument
+from p2p.cli.cluster_lookup import ClusterLookup
+from p2p.cli.commands import training
+from p2p.cli.promotion.target import locate_model, resolve_model_argument
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.matches.match_file import fits_v1_format
@@ -29,18 +35,18 @@ from tests.support.builders.cluster_state import GAME, StateBuilder
 KEY = ConfigKey.parse(GAME)
 # Levels and stored ratings rest on these nets. A better net gets a new version, and a new column here.
 DIGESTS = {
-    "square8_2p": ("868615af8ba7e16c", "3282563e6d8ca064"),
-    "square8_3p": ("196d2b2ddbaf5252", "196d2b2ddbaf5252"),
-    "square8_4p": ("385dca3a03c17e4b", "385dca3a03c17e4b"),
-    "square19_2p": ("bbac27e0d69cc4ef", "bbac27e0d69cc4ef"),
-    "square19_3p": ("e2cf5854ec7f10f8", "e2cf5854ec7f10f8"),
-    "square19_4p": ("e1d42725beb6b632", "e1d42725beb6b632"),
-    "hex8_2p": ("a7a94dbf2f8d2989", "a180eb736dfd4b02"),
-    "hex8_3p": ("9b1f3520c8d830b8", "9b1f3520c8d830b8"),
-    "hex8_4p": ("3c856d9f48495553", "3c856d9f48495553"),
-    "hexagonal_2p": ("005a73d4bcd57aed", "005a73d4bcd57aed"),
-    "hexagonal_3p": ("28aed1b8758d3ada", "28aed1b8758d3ada"),
-    "hexagonal_4p": ("66ab4fe2b1a62026", "66ab4fe2b1a62026"),
+    "square8_2p": ("868615af8ba7e16c", "3282563e6d8ca064", "77d54fbdcd7c4509"),
+    "square8_3p": ("196d2b2ddbaf5252", "196d2b2ddbaf5252", "a53f10bd7c3e9d36"),
+    "square8_4p": ("385dca3a03c17e4b", "385dca3a03c17e4b", "da4acd5700805b93"),
+    "square19_2p": ("bbac27e0d69cc4ef", "bbac27e0d69cc4ef", "244f1892da301234"),
+    "square19_3p": ("e2cf5854ec7f10f8", "e2cf5854ec7f10f8", "506c5b8658baf716"),
+    "square19_4p": ("e1d42725beb6b632", "e1d42725beb6b632", "0d085edaca700342"),
+    "hex8_2p": ("a7a94dbf2f8d2989", "a180eb736dfd4b02", "e196e5cd392996cd"),
+    "hex8_3p": ("9b1f3520c8d830b8", "9b1f3520c8d830b8", "1d6e509b299a3424"),
+    "hex8_4p": ("3c856d9f48495553", "3c856d9f48495553", "e3d323026b30e499"),
+    "hexagonal_2p": ("005a73d4bcd57aed", "005a73d4bcd57aed", "9c5cf0a52ccc3f76"),
+    "hexagonal_3p": ("28aed1b8758d3ada", "28aed1b8758d3ada", "475455c8aa5d1abd"),
+    "hexagonal_4p": ("66ab4fe2b1a62026", "66ab4fe2b1a62026", "b2595a2da3fd0097"),
 }
 
 
@@ -82,12 +88,40 @@ def test_the_expert_of_0_3_keeps_a_name_while_expert_improves():
     assert (latest.sha256[:16], latest.search) == (DIGESTS[GAME][-1], 2)
 
 
-def test_an_experiment_with_expert_v2_waits_until_all_nodes_know_the_name():
-    def plan(name: str, schema: int):
-        request = ExperimentRequest(game=GAME, players=(f"{name}:8", "heuristic"))
-        return plan_experiment(request, StateBuilder(schema=schema).state, Settings())
+def plan_match(name: str, schema: int):
+    request = ExperimentRequest(game=GAME, players=("heuristic", f"{name}:8"))
+    return plan_experiment(request, StateBuilder(schema=schema).state, Settings())
 
-    assert plan("expert-v1", schema=2)
-    assert plan("expert-v2", schema=3)
-    with pytest.raises(NotFinalizedError, match="expert-v2 needs state schema 3"):
-        plan("expert-v2", schema=2)
+
+@pytest.mark.parametrize("name", VERSIONED_EXPERTS[1:])
+def test_an_experiment_waits_until_all_nodes_know_the_name(name):
+    assert plan_match("expert-v1", schema=2)
+    assert plan_match(name, schema=3)
+    with pytest.raises(NotFinalizedError, match=f"{name} needs state schema 3"):
+        plan_match(name, schema=2)
+
+
+@pytest.mark.parametrize(("schema", "sent", "played"), [(2, "expert", "expert-v2"), (3, NEWEST_EXPERT, NEWEST_EXPERT)])
+def test_nodes_of_every_release_play_an_experiment_with_the_same_expert(tmp_path, schema, sent, played):
+    design = plan_match("expert", schema).design
+    job = Job.model_construct(id="trial", task=TrialTask(**dict(design), experiment=1, number=0))
+    assert design.players[0].built_in == sent
+    assert build_job_spec(job, NodeFolder(tmp_path), cores=1, seed=1).players[0] == f"{played}:8"
+
+
+@pytest.mark.parametrize(("schema", "name"), [(1, "expert-v2"), (2, NEWEST_EXPERT)])
+def test_a_cluster_promotes_the_best_expert_that_all_its_nodes_can_read(tmp_path, schema, name):
+    importer = NetImporter(NodeFolder(tmp_path), lambda: 0.0, get_state=lambda: StateBuilder(schema=schema).state)
+    path, _ = asyncio.run(importer.locate("expert", KEY))
+    importer.require_readable_by_members(path)
+    assert path == expert_net_path(KEY, name)
+
+    lookup = SimpleNamespace(node=SimpleNamespace(http=None), nets=(), schema=schema, choose_game=lambda *_: KEY)
+    assert locate_model(lookup, Path("Expert"), (GAME, None, None), dry_run=False) == (path, KEY)
+
+
+@pytest.mark.parametrize(("schema", "name"), [(1, "expert-v2"), (2, NEWEST_EXPERT)])
+def test_training_in_a_data_folder_starts_from_an_expert_that_its_cluster_can_read(tmp_path, monkeypatch, schema, name):
+    monkeypatch.setattr(ClusterLookup, "schema", schema)
+    monkeypatch.setattr(ClusterLookup, "nets", ())
+    assert training._locate_parent(Path("Expert"), tmp_path, GAME) == expert_net_path(KEY, name)

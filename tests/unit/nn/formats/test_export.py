@@ -33,11 +33,20 @@ KEY = ConfigKey.parse("hex8_2p")
     ("game", "count"), [("square8_2p", 700), ("hex8_3p", 700), ("square19_3p", 32), ("hexagonal_2p", 32)]
 )
 def test_onnx_runtime_gives_the_same_numbers(tmp_path: Path, game: str, count: int):
-    export_net_file(tmp_path / "net.onnx", None, game)
+    export_net_file(tmp_path / "net.onnx", Path("expert"), game)
     onnx.checker.check_model(tmp_path / "net.onnx", full_check=True)
     found = compare(expert_net_path(ConfigKey.parse(game)), tmp_path / "net.onnx", count)
     assert max(found["logits"], found["chances"]) < TOLERANCE
     assert found["lines_and_regions"] > 0 or count < 100
+
+
+def test_the_default_export_keeps_the_inputs_that_released_programs_feed(tmp_path: Path):
+    message = export_net_file(tmp_path / "net.onnx", None, str(KEY))
+    cells = onnx.load(tmp_path / "net.onnx").graph.input[0]
+    assert cells.type.tensor_type.shape.dim[1].dim_value == 14
+    assert "--from expert" in message
+    differences = compare(expert_net_path(KEY, "expert-v2"), tmp_path / "net.onnx", 64)
+    assert max(differences["logits"], differences["chances"]) < TOLERANCE
 
 
 def test_a_larger_net_for_four_players_too_and_the_comparison_can_fail(tmp_path: Path):
