@@ -10,7 +10,7 @@ from p2p.doctor.gpu.results import AllReduceResult, GpuBenchmarkReport, GpuMeasu
 
 SELFPLAY_BUSY = 0.9  # minimum share of the time in which the GPU must compute
 TRAINING_BUSY = 0.7
-# Allowed error of a probability. With the bundled nets, bf16 differs by up to 0.012 on a CPU.
+# Allowed error of a probability. With the bundled nets, bf16 differs by up to 0.015 on a CPU.
 TOLERANCES = {"fp32": 0.01, "bf16": 0.05, "fp16": 0.05}
 FASTER = 1.1  # another precision is reported if it is faster by this factor
 FP16_FASTER = 1.25  # the same for fp16, which tuning chooses only for a clear gain

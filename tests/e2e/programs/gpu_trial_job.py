@@ -36,9 +36,11 @@ if __name__ == "__main__":
     training.LOG_EVERY = 10
     if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
+    # These GPUs run in real time, so the tuner's choice would depend on the host's load.
+    settings = TunedSettings("bf16", 256, 0.0)
     if "fp32" in PLANTED:
-        batch = 1024 if program == "net" else 128
-        setattr(inference_settings, "get_tuned_settings", lambda _net, _device: TunedSettings("fp32", batch, 0.0))  # noqa: B010
+        settings = TunedSettings("fp32", 1024 if program == "net" else 128, 0.0)
+    setattr(inference_settings, "get_tuned_settings", lambda _net, _device: settings)  # noqa: B010
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
