@@ -3,7 +3,7 @@
 The terminal, the dashboard and the web game all choose here. Matches, hints and reviews take the best decision.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from math import sqrt
 from typing import NamedTuple
@@ -22,6 +22,7 @@ from ringrift_core.search.win_finder import WIN_CELLS_MAX, can_win_this_turn
 CHANCE_LOSS_MAX = 0.02  # the win probability that a decision may give up in an even game
 VALUE_NOISE = 0.1  # the assumed error of a win probability that rests on one visit
 SUPPORT_SHARE_MIN = 0.1  # a decision needs this share of the best decision's visits, and of its policy target
+TRUSTED_VISITS = 16  # or this many visits: a long search gives nearly all to one decision, even among equal ones
 ROOT_WIDTH_MIN = 0.125  # with the default width, a short search often visits only one decision
 
 
@@ -40,9 +41,22 @@ def widen_root(settings: AnySettings) -> AnySettings:
     return settings
 
 
-def choose_varied_decision(search: BatchedSearch, slot: int, state: StateVector, rng: np.random.Generator) -> int:
-    """Draw one of the decisions that the finished search of `state` in `slot` rates nearly as high as its best one."""
+def choose_varied_decision(
+    search: BatchedSearch,
+    slot: int,
+    state: StateVector,
+    rng: np.random.Generator,
+    allowed: Collection[int] | None = None,
+) -> int:
+    """Draw one of the decisions that the finished search of `state` in `slot` rates nearly as high as its best one.
+
+    If the search's root is restricted, `allowed` must hold its decisions.
+    """
     roots = search.roots(np.array([slot]))
+    # First placements differ little in value, but a policy offers only a few, and a game can be forced from there on.
+    if is_board_empty(search.board, state):
+        return int(rng.choice(sorted(allowed or roots.legal.ids.tolist())))
+
     best_decision = int(roots.best[0])
     branches = search.root_branches(slot)
     if best_decision not in branches:  # the search has ended before it could compare decisions
@@ -63,9 +77,17 @@ def choose_varied_decision(search: BatchedSearch, slot: int, state: StateVector,
     return drawn_decision
 
 
+def is_board_empty(board: Board, state: StateVector) -> bool:
+    """Whether no ring has been placed yet."""
+    return not state[at.CODE : at.CODE + board.cell_count].any()
+
+
 def is_nearly_equal(estimate: DecisionEstimate, best: DecisionEstimate) -> bool:
     """Whether a decision is about as good as the best one, and has been searched enough to trust that."""
-    if estimate.visits < SUPPORT_SHARE_MIN * best.visits or estimate.target < SUPPORT_SHARE_MIN * best.target:
+    if estimate.target == 0 and best.target > 0:  # a proven win takes the whole target
+        return False
+    is_minor = estimate.visits < SUPPORT_SHARE_MIN * best.visits or estimate.target < SUPPORT_SHARE_MIN * best.target
+    if is_minor and estimate.visits < TRUSTED_VISITS:
         return False
 
     # A short search cannot tell close values apart, so the standard error widens the margin.

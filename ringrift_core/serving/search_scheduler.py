@@ -159,7 +159,7 @@ class EvaluatorSearchPool:
         if query.variety_rng is None:
             decision = int(roots.best[i])
         else:
-            decision = choose_varied_decision(self._search, slot, query.game.row, query.variety_rng)
+            decision = choose_varied_decision(self._search, slot, query.game.row, query.variety_rng, query.root_logits)
         return number, SearchResult(ids, priors, values, decision, branches, sims)
 
     def _drop_expired(self, now: float) -> FinishedSearches:

@@ -15,7 +15,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.policy_player import PLAUSIBLE_PRIOR_MIN
-from ringrift_core.players.variety import widen_root
+from ringrift_core.players.variety import is_board_empty, widen_root
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
@@ -114,7 +114,7 @@ def _tallest_central_placements(position: Position, accepted: list[int]) -> list
     board = position.board
     if (board.board_type, position.fields[at.SEATS], position.fields[at.PHASE]) != ("square8", 2, at.PLACEMENT):
         return []
-    if position.state[at.CODE : at.CODE + board.cell_count].any():
+    if not is_board_empty(board, position.state):
         return []
 
     ring_counts = {}

@@ -21,7 +21,8 @@ NET_FILE = expert_net_path(ConfigKey("hex8", 2), EXPERT_V2)
         (0.5, 0.475, 20, 0.1, True),
         (0.5, 0.46, 100, 0.5, False),
         (0.5, 0.6, 5, 0.5, False),
-        (0.5, 0.5, 100, 0.01, False),
+        (0.5, 0.5, 12, 0.01, False),
+        (1.0, 1.0, 100, 0.0, False),
         (1.0, 0.999, 100, 0.5, False),
         (0.01, 0.0, 100, 0.5, False),
     ],
@@ -29,6 +30,20 @@ NET_FILE = expert_net_path(ConfigKey("hex8", 2), EXPERT_V2)
 def test_an_alternative_needs_a_similar_value_and_enough_support(best_chance, chance, visits, target, expected):
     best = DecisionEstimate(best_chance, visits=100, target=0.5)
     assert is_nearly_equal(DecisionEstimate(chance, visits, target), best) == expected
+
+
+def test_a_long_search_keeps_alternatives_with_a_small_share_of_its_visits():
+    best = DecisionEstimate(0.865, visits=756, target=0.8)
+    assert is_nearly_equal(DecisionEstimate(0.858, visits=55, target=0.05), best)
+    assert not is_nearly_equal(DecisionEstimate(0.846, visits=30, target=0.05), best)
+
+
+def test_the_first_placement_differs_by_more_than_a_symmetry():
+    game = Game.start("hex8_2p")
+    computer, _ = make_agents(["expert:8", "human"], game.config_key, 1, Console(), input)
+    placements = [game.board.decode(*game.ids_of(computer.choose(game))) for _ in range(20)]
+    openings = {(game.board.symmetries[:, placement.cell].min(), placement.number) for placement in placements}
+    assert len(openings) >= 10
 
 
 def test_a_winning_reply_is_found_only_at_the_end_of_a_losing_turn():

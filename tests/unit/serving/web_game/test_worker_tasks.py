@@ -161,6 +161,16 @@ def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCallerKi
     assert result.move.placement_count == count
 
 
+def test_a_varied_first_placement_is_one_that_the_caller_offers(judges: EvaluatorCache):
+    game = Game.start("hex8_2p")
+    position = Position(game.board, game.row)
+    offered = position.legal_decisions()[30:33]
+    player = TierPlayer(LADDER[9], judges.get(game.config_key, "random"), 1e18)
+    rng = np.random.default_rng(1)
+    choices = run_concurrently([player.choose(position, offered, WebCallerKind.SERVER, rng) for _ in range(3)])
+    assert {choice.decision for choice in choices} <= set(offered)
+
+
 def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: EvaluatorCache):
     game = Game.start("square8_2p", swap=False)
     for ply in ("P 7,1 1", "M 7,1>6,0", "NL", "NT", "P 3,4 1", "M 3,4>3,5", "NL", "NT"):
