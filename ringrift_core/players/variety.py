@@ -22,7 +22,7 @@ from ringrift_core.search.win_finder import WIN_CELLS_MAX, can_win_this_turn
 CHANCE_LOSS_MAX = 0.02  # the win probability that a decision may give up in an even game
 VALUE_NOISE = 0.1  # the assumed error of a win probability that rests on one visit
 SUPPORT_SHARE_MIN = 0.1  # a decision needs this share of the best decision's visits, and of its policy target
-TRUSTED_VISITS = 16  # or this many visits: a long search gives nearly all to one decision, even among equal ones
+TRUSTED_VISITS = 16  # this many visits replace those shares, because a long search favours one of equal decisions
 ROOT_WIDTH_MIN = 0.125  # with the default width, a short search often visits only one decision
 
 
