@@ -25,10 +25,10 @@ from ringrift_core.serving.evaluator_cache import EvaluatorCache
 from ringrift_core.serving.schemas import SIMS_MAX
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER, DifficultyTier
-from ringrift_core.serving.web_game.position_decoding import reset_last_standing_rounds
+from ringrift_core.serving.web_game.position_decoding import build_game, reset_last_standing_rounds
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, is_overlength_line, list_accepted_moves
-from ringrift_core.serving.web_game.tier_player import TierPlayer, build_game
+from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.storage import write_atomic
 
 CONCURRENT_GAMES = 64  # an interrupted run loses at most this many unfinished games

@@ -12,7 +12,8 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.serving.search_scheduler import SearchQuery
-from ringrift_core.serving.web_game.tier_player import TOP_SETTINGS, build_game
+from ringrift_core.serving.web_game.position_decoding import build_game
+from ringrift_core.serving.web_game.tier_player import TOP_SETTINGS
 
 EXPLORER_SIMS = 32
 

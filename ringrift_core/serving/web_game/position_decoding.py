@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Any
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.game import state_vector
+from ringrift_core.game import Game, state_vector
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
@@ -158,3 +158,10 @@ def _find_own_stack(position: Position, *places: Point | str | None) -> int:
 
 def _drop_z_coordinate(key: str) -> str:
     return ",".join(key.split(",")[:2])
+
+
+def build_game(position: Position) -> Game:
+    """Wrap a position in a game without a history."""
+    fields = position.fields
+    variant = state_vector.GameVariant(fields[at.SEATS], fields[at.LINE_LENGTH], bool(fields[at.SWAP_OPEN]))
+    return Game(position.board, variant, position.state, None)

@@ -1,5 +1,7 @@
 """Finds the legal decisions that the web game accepts, and those after which it can finish the turn."""
 
+from typing import NamedTuple
+
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
@@ -84,30 +86,45 @@ class HangingMoveLookahead:
         """Whether the turn's claims and payments can give a further capture to the stack that has just captured.
 
         The online game looks for that capture after it has ended the turn, and then refuses every move. It chooses
-        the claims and payments itself, so all of their orders are tried. The caller must restore the position.
+        the claims and payments itself, so all of their orders are tried.
         """
-        position = self._position
-        seat = position.fields[at.PLAYER]
-        skip_territory = position.board.actions.first[ActionKind.SPECIAL] + at.SKIP_TERRITORY
-        pending_states = [position.state.copy()]
-        seen_states: set[bytes] = set()
-        while pending_states and len(seen_states) < CLAIM_POSITIONS_MAX:
-            state = pending_states.pop()
-            if state.tobytes() in seen_states:
-                continue
-            seen_states.add(state.tobytes())
-            position.state[:] = state
-            if position.fields[at.REASON] or position.fields[at.PHASE] == at.PLACEMENT:  # the turn has ended
-                if not _has_ended_online(position) and _can_capture(position, seat, landing):
-                    return True
-                continue
-            for decision in position.legal_decisions():
-                if decision != skip_territory:
-                    position.state[:] = state
-                    position.apply(decision)
-                    self._positions_left -= 1
-                    pending_states.append(position.state.copy())
-        return False
+        seat = self._position.fields[at.PLAYER]
+        claims = explore_claims(self._position)
+        self._positions_left -= claims.positions_tried
+        return any(not _has_ended_online(end) and _can_capture(end, seat, landing) for end in claims.endings)
+
+
+class ClaimOutcomes(NamedTuple):
+    """The positions in which a turn can end, and the work that it took to find them."""
+
+    endings: list[Position]
+    positions_tried: int
+
+
+def explore_claims(start: Position) -> ClaimOutcomes:
+    """Play a turn's claims and payments in every order, up to a limit. The online game never leaves a region."""
+    position = Position(start.board, start.state.copy())
+    skip_territory = position.board.actions.first[ActionKind.SPECIAL] + at.SKIP_TERRITORY
+    pending_states = [position.state.copy()]
+    seen_states: set[bytes] = set()
+    endings = []
+    positions_tried = 0
+    while pending_states and len(seen_states) < CLAIM_POSITIONS_MAX:
+        state = pending_states.pop()
+        if state.tobytes() in seen_states:
+            continue
+        seen_states.add(state.tobytes())
+        position.state[:] = state
+        if position.fields[at.REASON] or position.fields[at.PHASE] == at.PLACEMENT:  # the turn has ended
+            endings.append(Position(position.board, state))
+            continue
+        for decision in position.legal_decisions():
+            if decision != skip_territory:
+                position.state[:] = state
+                position.apply(decision)
+                positions_tried += 1
+                pending_states.append(position.state.copy())
+    return ClaimOutcomes(endings, positions_tried)
 
 
 def _find_capture_landing(position: Position, decision: int) -> int | None:

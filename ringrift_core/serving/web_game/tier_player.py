@@ -12,15 +12,16 @@ from ringrift_core.game import Game
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.policy_player import PLAUSIBLE_PRIOR_MIN
 from ringrift_core.players.variety import is_board_empty, widen_root
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
+from ringrift_core.serving.web_game.position_decoding import build_game
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead
+from ringrift_core.serving.web_game.turn_planner import TurnPlanner
 
 TOP_SETTINGS = widen_root(default_settings(NEWEST_SEARCH))
 SQUARE8_CENTRE = range(2, 6)
@@ -71,6 +72,9 @@ class TierPlayer:
             if self.tier.is_top:
                 query = replace(query, settings=TOP_SETTINGS, variety_rng=rng, may_shorten=self.deadline < inf)
             result = yield query
+            if result is not None and self.tier.is_top and caller is WebCallerKind.SERVER:
+                plan = yield from TurnPlanner(query).revise(result)
+                return ChosenDecision(plan.decision, plan.chances, result.sims)
             if result is not None:
                 return ChosenDecision(result.best, result.values, result.sims)
         return ChosenDecision(candidates[0], policy.values)
@@ -123,10 +127,3 @@ def _tallest_central_placements(position: Position, accepted: list[int]) -> list
         if action.kind is ActionKind.PLACE and all(axis in SQUARE8_CENTRE for axis in board.cells[action.cell]):
             ring_counts[decision] = action.number
     return [decision for decision in ring_counts if ring_counts[decision] == max(ring_counts.values())]
-
-
-def build_game(position: Position) -> Game:
-    """Wrap a position in a game without a history."""
-    fields = position.fields
-    variant = GameVariant(fields[at.SEATS], fields[at.LINE_LENGTH], bool(fields[at.SWAP_OPEN]))
-    return Game(position.board, variant, position.state, None)
