@@ -12,7 +12,7 @@ from typing import NamedTuple
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.variety import is_board_empty
-from ringrift_core.serving.search_scheduler import SHORT_SIMS_MAX, SearchQuery, SearchResult
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.position_decoding import build_game
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, explore_claims, list_accepted_moves
@@ -38,6 +38,7 @@ class TurnPlanner:
         self._query = query
         self._root = Position(query.game.board, query.game.row)
         self._agent_index = _get_moving_agent(self._root) - 1
+        self._short_sims = min(query.sims, CONTINUATION_SIMS)
         self._searches_left = SEARCHES_MAX
 
     def revise(self, result: SearchResult) -> Generator[SearchQuery, SearchResult | None, PlannedDecision]:
@@ -46,8 +47,7 @@ class TurnPlanner:
         # The first placement is random. A game that asks for a claim leaves the later ones to the server too.
         if is_board_empty(root.board, root.state) or root.fields[at.PHASE] >= at.LINES:
             return PlannedDecision(result.best, result.values)
-        short_query = replace(self._query, sims=min(self._query.sims, SHORT_SIMS_MAX))
-        return (yield from self._choose(root, short_query, result))
+        return (yield from self._choose(root, self._query, result))
 
     def _choose(
         self, position: Position, query: SearchQuery, result: SearchResult
@@ -58,8 +58,10 @@ class TurnPlanner:
         best_plan = yield from self._evaluate_choice(position, result)
         while self._is_below_expectation(best_plan, result) and len(untried_logits) > 1 and self._searches_left > 0:
             del untried_logits[result.best]
-            result = yield from self._search(replace(query, root_logits=dict(untried_logits)))
-            if self._is_below_expectation(best_plan, result):
+            # Halving the budget keeps the cost of all alternatives near that of the first search.
+            query = replace(query, sims=max(query.sims // 2, self._short_sims), root_logits=dict(untried_logits))
+            result = yield from self._search(query)
+            if _get_expected_chances(result)[self._agent_index] > best_plan.chances[self._agent_index]:
                 plan = yield from self._evaluate_choice(position, result)
                 if plan.chances[self._agent_index] > best_plan.chances[self._agent_index]:
                     best_plan = plan
@@ -127,8 +129,7 @@ class TurnPlanner:
         """Build a short, unrestricted search of the next decision with a choice."""
         game = build_game(position)
         game.advance()
-        sims = min(self._query.sims, CONTINUATION_SIMS)
-        return replace(self._query, game=game, sims=sims, root_logits=None, variety_rng=None)
+        return replace(self._query, game=game, sims=self._short_sims, root_logits=None, variety_rng=None)
 
     def _search(self, query: SearchQuery) -> Generator[SearchQuery, SearchResult | None, SearchResult]:
         """Run a search. After the deadline, the net answers alone."""

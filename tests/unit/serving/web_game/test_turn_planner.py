@@ -21,14 +21,14 @@ TRAPS = {
     "NL; NT; P 0,3 1; M 0,3>0,0; NL; NT; P 1,0 3; M 1,0>1,5; SC; NL; ST",
     "forced claim": "P 6,2 2; M 6,2>4,2; NL; NT; P 7,6 3; M 7,6>0,6; C 0,6*4,2>6,0; K 6,0*4,2>0,6; NL; NT; "
     "P 7,0 3; M 7,0>0,7; C 0,7*0,6>0,4; NL; NT; P 7,1 3",
-    "order of claims": "P 3,4 3; M 3,4>6,4; NL; NT; P 1,7 3; M 1,7>1,1; NL; NT",
+    "order of claims": "P 3,4 3; M 3,4>6,4; NL; NT; P 1,7 3; M 1,7>1,1; NL; NT; P 1,0 3; M 1,0>6,5; C 6,5*6,4>6,1",
 }
 
 
 @pytest.fixture(scope="module")
 def player():
     net = EvaluatorCache("cpu").get(Game.start("square8_2p").config_key, "expert-v3")
-    return TierPlayer(LADDER[9], net, 1e18)
+    return TierPlayer(replace(LADDER[9], sims=32), net, 1e18)
 
 
 def build_position(plies):
