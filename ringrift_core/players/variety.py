@@ -23,6 +23,7 @@ CHANCE_LOSS_MAX = 0.02  # the win probability that a decision may give up in an 
 VALUE_NOISE = 0.1  # the assumed error of a win probability that rests on one visit
 SUPPORT_SHARE_MIN = 0.1  # a decision needs this share of the best decision's visits, and of its policy target
 TRUSTED_VISITS = 16  # this many visits replace those shares, because a long search favours one of equal decisions
+FIRST_REPLY_CHANCE_MIN = 0.55  # with two players, any first reply that keeps this win probability may be drawn
 ROOT_WIDTH_MIN = 0.125  # with the default width, a short search often visits only one decision
 
 
@@ -68,7 +69,11 @@ def choose_varied_decision(
         decision: DecisionEstimate(branch.values[agent - 1], branch.visits, targets[decision])
         for decision, branch in branches.items()
     }
-    candidates = [decision for decision in branches if is_nearly_equal(estimates[decision], estimates[best_decision])]
+    candidates = {decision for decision in branches if is_nearly_equal(estimates[decision], estimates[best_decision])}
+    # Seat 2 often has one clearly best decision for several turns, so it spends some of its lead on variety.
+    is_first_reply = (state[at.SEATS], state[at.TURN], state[at.PHASE]) == (2, 2, at.PLACEMENT)
+    if is_first_reply and estimates[best_decision].chance < 1:
+        candidates |= {decision for decision in branches if estimates[decision].chance >= FIRST_REPLY_CHANCE_MIN}
     drawn_decision = int(rng.choice(sorted(candidates)))
 
     # A search verifies only its best decision, so any other one needs the same check here.

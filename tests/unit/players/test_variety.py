@@ -46,6 +46,14 @@ def test_the_first_placement_differs_by_more_than_a_symmetry():
     assert len(openings) >= 10
 
 
+def test_the_first_reply_varies_although_one_placement_is_clearly_best():
+    game = Game.start("square8_2p", swap=False)
+    for ply in ("P 3,5 1", "M 3,5>5,3", "NL", "NT"):
+        game.play(ply)
+    _, computer = make_agents(["human", "expert-v3:64"], game.config_key, 1, Console(), input)
+    assert len({computer.choose(game) for _ in range(10)}) >= 4
+
+
 def test_a_winning_reply_is_found_only_at_the_end_of_a_losing_turn():
     game = Game.start("square8_2p", swap=False)
     verdicts = []
