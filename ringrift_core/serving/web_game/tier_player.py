@@ -48,7 +48,7 @@ class TierPlayer:
         self, position: Position, accepted: list[int], caller: WebCallerKind, rng: np.random.Generator
     ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
         """Choose one of the accepted decisions, avoiding those that hang the web game if possible."""
-        if self.tier.temperature is not None:
+        if self.tier.temperature is not None and not self.tier.is_top:
             openings = _tallest_central_placements(position, accepted)
             if openings:
                 accepted = [int(rng.choice(openings))]
@@ -112,8 +112,8 @@ class TierPlayer:
 def _tallest_central_placements(position: Position, accepted: list[int]) -> list[int]:
     """List the tallest central placements if this is the empty board of square8_2p, and otherwise nothing.
 
-    In that position, expert-v1 to expert-v3 start an elimination race in a corner. They lose that race in turn 36,
-    which is too far ahead for any search to see.
+    In that position, expert-v1 starts an elimination race in a corner. It loses that race in turn 36, which is too far
+    ahead for any search to see. The top tiers draw from all placements instead, as on every board.
     """
     board = position.board
     if (board.board_type, position.fields[at.SEATS], position.fields[at.PHASE]) != ("square8", 2, at.PLACEMENT):
