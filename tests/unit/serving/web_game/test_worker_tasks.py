@@ -155,20 +155,22 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: EvaluatorCache, d
 
 
 @pytest.mark.parametrize(("caller", "count"), [(WebCallerKind.SERVER, 3), (WebCallerKind.SANDBOX, None)])
-def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCallerKind, count: int | None):
-    (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
+def test_a_fixed_tier_opens_square8_in_the_centre(judges: EvaluatorCache, caller: WebCallerKind, count: int | None):
+    (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(8, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
 
 
 def test_a_varied_first_placement_is_one_that_the_caller_offers(judges: EvaluatorCache):
-    game = Game.start("hex8_2p")
+    game = Game.start("square8_2p")
     position = Position(game.board, game.row)
-    offered = position.legal_decisions()[30:33]
+    offered = position.legal_decisions()[81:84]  # one, two or three rings on a central cell
     player = TierPlayer(LADDER[9], judges.get(game.config_key, "random"), 1e18)
     rng = np.random.default_rng(1)
     choices = run_concurrently([player.choose(position, offered, WebCallerKind.SERVER, rng) for _ in range(3)])
-    assert {choice.decision for choice in choices} <= set(offered)
+    decisions = {choice.decision for choice in choices}
+    assert decisions <= set(offered)
+    assert len(decisions) > 1
 
 
 def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: EvaluatorCache):
