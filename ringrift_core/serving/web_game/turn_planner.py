@@ -19,6 +19,7 @@ from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, expl
 
 CONTINUATION_SIMS = 64  # the fewest simulations with which the turn solver has its full effort at the root
 SEARCHES_MAX = 96  # after this many searches for one request, no further alternative is tried
+LATE_SEARCHES_MAX = 12  # the same limit once the deadline has passed, when a search is a single evaluation
 ENDINGS_MAX = 8  # most outcomes of a turn's claims and payments that are searched
 TOLERANCE = 0.05  # in an even game, a turn may be worth this much less than expected without a search for another
 
@@ -138,6 +139,8 @@ class TurnPlanner:
         if result is None:
             result = yield replace(query, sims=0, until=inf)
         assert result is not None, "a search without a deadline waits for its slot"
+        if query.sims and not result.branches:
+            self._searches_left = min(self._searches_left, LATE_SEARCHES_MAX)
         return result
 
     def _play(self, position: Position, decision: int) -> Position:

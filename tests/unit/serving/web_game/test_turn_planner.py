@@ -14,6 +14,7 @@ from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
+from ringrift_core.serving.web_game.turn_planner import LATE_SEARCHES_MAX, SEARCHES_MAX, TurnPlanner
 
 # Games of square8_2p. In each, the best turn by our rules cannot be played online.
 TRAPS = {
@@ -93,3 +94,11 @@ def test_a_busy_server_still_returns_an_accepted_move(player, deadline, has_slot
     (choice,) = run_concurrently([record_queries(steps, queries, has_slots)])
     assert choice.decision in list_accepted_moves(position, WebCallerKind.SERVER)
     assert len(queries) > 2
+
+
+def test_few_alternatives_are_tried_after_the_deadline(player, monkeypatch):
+    monkeypatch.setattr(TurnPlanner, "_is_below_expectation", lambda *_: True)
+    queries = []
+    steps = choose_online(replace(player, deadline=0), build_position(TRAPS["forced capture"]))
+    run_concurrently([record_queries(steps, queries)])
+    assert LATE_SEARCHES_MAX < len(queries) < SEARCHES_MAX / 2
