@@ -10,7 +10,8 @@ LINE_MAX = 300  # characters
 def one_line(text: str, chars_max: int = LINE_MAX) -> str:
     """Join a string into one line, replace unprintable characters by `?` and truncate it to `chars_max`."""
     line = " ".join(text.split())
-    line = "".join(letter if letter.isprintable() else "?" for letter in line)
+    if not line.isprintable():
+        line = "".join(letter if letter.isprintable() else "?" for letter in line)
     return line if len(line) <= chars_max else f"{line[: chars_max - 1]}…"
 
 

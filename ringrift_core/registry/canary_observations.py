@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import lru_cache
 
 import numpy as np
 
@@ -142,8 +143,14 @@ def baseline_win_rates(observations: Observations, alpha: float) -> Mapping[str,
     """
     shares = {} if observations.previous is None else {observations.previous: 1 / observations.key.players}
     for baseline in observations.baselines:
-        shares[baseline.opponent] = float(mean_lower_bound(baseline.blocks, alpha / len(observations.baselines)))
+        shares[baseline.opponent] = _win_rate_lower_bound(tuple(baseline.blocks), alpha / len(observations.baselines))
     return shares
+
+
+@lru_cache
+def _win_rate_lower_bound(blocks: tuple[int, ...], alpha: float) -> float:
+    """Cached, because the leader tests the same baselines throughout a reign."""
+    return float(mean_lower_bound(blocks, alpha))
 
 
 def estimated_drop_elo(scores: CanaryScores, most: float) -> float | None:
