@@ -4,7 +4,6 @@ import copy
 import gzip
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -228,20 +227,27 @@ PLANTED = {  # name -> file of the rules, right text, wrong text
         "sole_top_seat(state, at.ELIMINATED, False)",
     ),
 }
+VERIFY_UNTIL_A_MISMATCH = """
+import pathlib, sys
+from ringrift_core.commands.verify.traces import read_records, verify_game
+for path in sys.argv[1:]:
+    for _, record in read_records(pathlib.Path(path)):
+        verify_game(record)
+"""
 
 
 @pytest.mark.parametrize("bug", PLANTED)
 def test_a_planted_rule_bug_is_noticed(bug: str, tmp_path: Path):
     """The shipped source with one rule broken, uncompiled, on scenario recordings."""
     name, right, wrong = PLANTED[bug]
-    for package in ("config", "ringrift_core", "p2p"):
-        shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))
+    unneeded = shutil.ignore_patterns("*.pth", "*.pyc.*")  # nets, and bytecode that another test is still writing
+    shutil.copytree(ROOT / "ringrift_core", tmp_path / "ringrift_core", ignore=unneeded)
     source = tmp_path / "ringrift_core" / "game" / "rules" / name
     text = source.read_text()
     assert text.count(right) == 1
     source.write_text(text.replace(right, wrong))
     done = subprocess.run(
-        [sys.executable, "-c", "from p2p.cli.main import main; main()", "verify-traces"]
+        [sys.executable, "-c", VERIFY_UNTIL_A_MISMATCH]
         + [str(PARITY / f"{file}.jsonl.gz") for file in ("square8-3p-scn", "hex8-4p-scn")],
         cwd=tmp_path,
         env={**os.environ, "NUMBA_DISABLE_JIT": "1"},
@@ -249,10 +255,7 @@ def test_a_planted_rule_bug_is_noticed(bug: str, tmp_path: Path):
         text=True,
         check=False,
     )
-    assert done.returncode == 1, done.stdout + done.stderr
-    found = re.fullmatch(r"games=\d+ plies=\d+ mismatches=(\d+)", done.stdout.splitlines()[-1])
-    assert found is not None
-    assert int(found[1]) > 0
+    assert "MismatchError: " in done.stderr, done.stdout + done.stderr
 
 
 def test_the_scenario_vectors_hold():

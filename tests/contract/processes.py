@@ -13,9 +13,12 @@ import psutil
 FORK = multiprocessing.get_context("fork")
 ENTRY_POINTS = {"ringrift": "p2p.cli.main", "ringrift-p2p": "p2p.cli.node"}
 TIMEOUT_S = 300
+before_command = []  # functions that the process of each command calls first
 
 
 def run_command(words):
+    for prepare in before_command:
+        prepare()
     sys.argv = list(words)
     import_module(ENTRY_POINTS[words[0]]).main()
 

@@ -14,12 +14,13 @@ from pathlib import Path
 
 import time_machine
 
-from tests.contract.processes import ENTRY_POINTS, FORK, kill_tree
+from tests.contract.processes import ENTRY_POINTS, FORK, before_command, kill_tree
 from tests.contract.releases import ROOT
 from tests.contract.user import User
 from tests.support.system.archives import unpack
 from tests.support.system.ports import free_ports
 
+FORK_SERVER = "--fork-server"
 PARALLEL = 4  # parts spend much of their time waiting
 PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
              "ringrift_core.evaluation.gauntlet")  # fmt: skip
@@ -32,7 +33,7 @@ class Part:
     data: str | None = None  # an archive that is unpacked first
 
 
-def run_parts(source, folder, parts):
+def run_parts(source, folder, parts, *, fork_server=False):
     """For each name in `parts`: its observations, its return value, and the traceback if it ended early."""
     environment = {
         name: value
@@ -42,7 +43,7 @@ def run_parts(source, folder, parts):
     environment["PYTHONPATH"] = os.pathsep.join(map(str, (source, ROOT, ROOT / "tests" / "quick_exit")))
     environment |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": "", "NO_COLOR": "1"}
     plan = json.dumps({name: asdict(part) for name, part in parts.items()})
-    command = [sys.executable, "-m", __name__, source, plan]
+    command = [sys.executable, "-m", __name__, source, plan, *([FORK_SERVER] if fork_server else [])]
     # Linux divides the CPU between sessions first. In ours, busy tests would starve the nodes' low-priority children.
     with subprocess.Popen(command, cwd=folder, env=environment, start_new_session=True) as runner:
         try:
@@ -71,7 +72,18 @@ def run_part(name, part, ports):
     Path("result.json").write_text(json.dumps({"steps": user.observations, "returned": returned, "error": error}))
 
 
-def main(source, plan):
+def use_fork_server():
+    """Let commands fork their children too. The server works only with today's source, so it is imported late."""
+    from tests.forkserver.preload import preload
+    from tests.forkserver.server import fork_own_server
+
+    preload()
+    before_command.append(fork_own_server)
+
+
+def main(source, plan, *options):
+    if FORK_SERVER in options:
+        use_fork_server()
     for module in PRELOADED:
         assert Path(import_module(module).__file__).is_relative_to(source), f"{module} is not from {source}"
     if (Path(source) / "p2p" / "node").is_dir():  # since 0.2.0

@@ -32,7 +32,8 @@ def results(request, tmp_path_factory):
     tests = [item for item in request.session.items if item.path == request.path and "results" in item.fixturenames]
     if all(hasattr(test, "callspec") for test in tests):
         parts = {name: part for name, part in parts.items() if any(name in test.callspec.id for test in tests)}
-    return run_parts(ROOT, tmp_path_factory.mktemp("contract"), parts)
+    fork_server = request.config.pluginmanager.has_plugin("forkserver")
+    return run_parts(ROOT, tmp_path_factory.mktemp("contract"), parts, fork_server=fork_server)
 
 
 def check(release, part, result):

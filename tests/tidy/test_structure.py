@@ -16,6 +16,7 @@ from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources, stateme
 
 LAYERS = {"ringrift_core": 1, "managers": 2, "p2p": 3, "ringrift": 4, "config": 5}
 FOLDER_FILES_MAX = 20
+CALL = re.compile(r"[Cc]all `(\w+)`")
 RULES_IMPORTS = {
     "math",
     "numba",
@@ -172,13 +173,14 @@ def renamed(text: str) -> list[str]:
     return [
         f"{it.name}.{name}"
         for it in classes
-        for name in re.findall(r"[Cc]all `(\w+)`", ast.get_docstring(it) or "")
+        for name in CALL.findall(ast.get_docstring(it) or "")
         if name not in {node.name for node in it.body if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
     ]
 
 
 def test_docstrings_name_methods_that_exist():
-    assert [line for path in sources(*PACKAGES) for line in renamed(path.read_text("utf-8"))] == []
+    texts = (path.read_text("utf-8") for path in sources(*PACKAGES))
+    assert [line for text in texts if CALL.search(text) for line in renamed(text)] == []
     assert renamed("class A:\n '''Call `go` often.'''\n def went(self): ...") == ["A.go"]
 
 

@@ -26,6 +26,7 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
     def count_sent(text):
         return len(webhook.texts_with(text))
 
+    cluster.scheduler.timer_slack_s = 0.2
     for name in NAMES:
         cluster.start(name, NAMES)
     leader = cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)[0]["leader_id"]

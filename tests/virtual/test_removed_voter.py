@@ -14,6 +14,7 @@ def test_a_voter_that_was_removed_while_it_was_away_finds_out_and_follows(cluste
     away = "c" if leader != "c" else "b"
     voters = sorted({*"abcd"} - {away})
     cluster.kill(away)
+    cluster.scheduler.timer_slack_s = 0.25
     time.sleep(REPLACE_AFTER_S - 10)
     assert away in cluster.request(leader)["voters"]
     cluster.until(lambda statuses: is_converged(statuses) and statuses[0]["voters"] == voters)

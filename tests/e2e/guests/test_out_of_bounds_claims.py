@@ -38,7 +38,8 @@ from tests.support.builders.cluster_state import (
 BIN = Path(sys.executable).parent
 SETTINGS = (
     "--set", "node.port=0", "--set", "node.disk_floor_gb=0", "--set", "node.metrics_port=0", "--set",
-    "node.health_port=0", "--set", "jobs.stop_seconds=2", "--set", "selfplay.sims=2",
+    "node.health_port=0", "--set", "jobs.stop_seconds=2", "--set", "selfplay.bootstrap_sims=0",
+    "--set", "jobs.lease_seconds=5",
 )  # fmt: skip
 
 

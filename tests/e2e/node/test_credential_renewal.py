@@ -67,7 +67,7 @@ def write(cluster, name) -> str:
 
 def write_until(cluster, done) -> set[str]:
     names, written = cycle("abc"), set()
-    while not done.wait(0.05):
+    while not done.wait(0.25):
         written.add(write(cluster, next(names)))
     return written
 

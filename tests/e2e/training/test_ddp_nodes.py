@@ -10,12 +10,13 @@ from tests.support.system.ddp_checks import compare_with_one_process, record_ste
 from tests.support.system.waiting import wait_until
 
 NODE = ("-m", "tests.forkserver", *HELD, "p2p")
+SETTINGS = (*SMALL, "training.bootstrap_steps=40", "selfplay.bootstrap_sims=0")
 
 
 def test_two_nodes_make_the_steps_of_one_process_and_the_run_outlives_its_helper(tmp_path, monkeypatch):
     require_hosts()
     hold = Hold(tmp_path, monkeypatch, TIMED_STEPS)
-    with trusted_cluster(tmp_path, (*SMALL, "training.bootstrap_steps=40"), "ab", NODE) as cluster:
+    with trusted_cluster(tmp_path, SETTINGS, "ab", NODE) as cluster:
         run = join_helper(cluster)
         hold.move_to(2 * TIMED_STEPS)
         wait_until(lambda: read_saved_step(run) == hold.step - 1)

@@ -25,6 +25,7 @@ TRAINS = (
     f"games=[{GAME}]", "selfplay.bootstrap_games=64", "training.trigger_threshold_games=1000000",
     f"training.bootstrap_steps={STEPS}", "training.batch_size=16", "training.save_every=1", "training.passes=1000",
     "training.threads=1", "training.precision=fp32", "jobs.lease_seconds=5", "exchange.interval_seconds=1",
+    "selfplay.bootstrap_sims=0",
 )  # fmt: skip
 
 
