@@ -27,6 +27,7 @@ from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
 SETTINGS = SelfplaySettings()
+FEW_SEARCHES = replace(SETTINGS, cheap_sims=0, full_share=0.2)  # only the last samples of a game are audited
 HEAD = ShardHeader(
     config_key=KEY,
     swap=True,
@@ -67,7 +68,7 @@ def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
 
 
 def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
-    comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer))
+    comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer, settings=FEW_SEARCHES))
     assert max(shares(comparison)) < CheatingTest().honest_share
     assert "its moves do not match" in CheatingTest().find_violation(comparison)
 
@@ -83,7 +84,7 @@ def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
 
 
 def test_search_version_2_is_audited_with_that_version(tmp_path):
-    settings = replace(SETTINGS, search=selfplay_search_settings(2, SETTINGS.sims))
+    settings = replace(FEW_SEARCHES, search=selfplay_search_settings(2, SETTINGS.sims))
     shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
     assert not CheatingTest().find_violation(found(shard))
     assert CheatingTest().find_violation(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
@@ -102,7 +103,7 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
     exact = NetEvaluator(net)
     # many processors take ten times as long for real bf16
     rounded = NetEvaluator(net.bfloat16().float()) if dtype == torch.bfloat16 else NetEvaluator(net, dtype=dtype)
-    shard = played(tmp_path, rounded, settings=replace(SETTINGS, sims=16, full_share=1.0))
+    shard = played(tmp_path, rounded, settings=FEW_SEARCHES)
 
     def excess() -> int:
         """By how many positions the shard is the farther one more often than an honest player may be."""
