@@ -34,7 +34,7 @@ ON_LOOPBACK = (
     "tests.soak.measurements.many_guests FOLDER 3 --seconds 5",
     "tests.soak.measurements.many_nodes FOLDER 4 --seconds 6",
     "tests.soak.measurements.month_old_node FOLDER 10",
-    "tests.soak.measurements.shared_training FOLDER --pairs 1",
+    "tests.soak.measurements.shared_training FOLDER --pairs 1 --games 100 --steps 600",
     "tests.soak.measurements.simulated_gpu_node FOLDER --game hex8_2p --minutes 0.1 --set node.cores=1",
     "tests.soak.measurements.summary_cost",
     "tests.soak.node_soak --minutes 0.5 --clients 20",
@@ -45,7 +45,7 @@ ON_LOOPBACK = (
     "tests.soak.rented_budget FOLDER --cases never-join",
     "tests.soak.settings_elections FOLDER --nodes 3 --kills 1",
     "tests.soak.slurm_loop FOLDER",
-    "tests.soak.stopped_raft FOLDER --minutes 1",
+    "tests.soak.stopped_raft FOLDER --minutes 1 --least-share 0.8",  # the killed job's restart weighs more
     "tests.soak.tls_bodies --bodies 6",
     "tests.soak.upgrade FOLDER --released 2a0a7413",
 )

@@ -124,8 +124,9 @@ def scheduled(pid: int) -> tuple[float, float] | None:
 class StoppedRaftRun:
     """One run."""
 
-    def __init__(self, cluster: ProcessCluster) -> None:
+    def __init__(self, cluster: ProcessCluster, least_share: float) -> None:
         self.cluster = cluster
+        self.least_share = least_share
         self.counts = cluster.folder / "counts"
         self.faults: list[str] = []
 
@@ -215,10 +216,10 @@ def rows_of(answer: JsonResponse, name: str) -> list[JsonResponse]:
     return rows
 
 
-def run(folder: Path, minutes: float) -> JsonResponse:
+def run(folder: Path, minutes: float, least_share: float) -> JsonResponse:
     """Play, stop the raft processes, let them go on; what came of it."""
     cluster = ProcessCluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.programs.counting_node"))
-    stopped = StoppedRaftRun(cluster)
+    stopped = StoppedRaftRun(cluster, least_share)
     stopped.counts.mkdir()
     try:
         for name in NAMES:
@@ -263,7 +264,7 @@ def judged(stopped: StoppedRaftRun, before: JobThroughput, during: JobThroughput
     otherwise = JobThroughput.both(before, after)
     shares = {"busy": during.busy / otherwise.busy, "pace": during.pace / otherwise.pace}
     for name, share in shares.items():
-        if share < LEAST_SHARE:
+        if share < stopped.least_share:
             stopped.faults.append(f"the workers went on at {share:.1%} of their {name}")
     return {
         "before": before.answer,
@@ -286,12 +287,13 @@ def changed(before: Mapping[str, JsonResponse], after: Mapping[str, JsonResponse
 
 def main() -> int:
     """The command line; exit code 1 for a fault."""
-    parser = argparse.ArgumentParser(description="Three nodes play while their raft processes.")
+    parser = argparse.ArgumentParser(description="Three nodes play while their raft processes are stopped.")
     parser.add_argument("folder", type=Path)
     parser.add_argument("--minutes", type=float, default=10.0)
+    parser.add_argument("--least-share", type=float, default=LEAST_SHARE, help="of the usual speed of selfplay")
     wish = parser.parse_args()
     wish.folder.mkdir(parents=True, exist_ok=True)
-    found = run(wish.folder, wish.minutes)
+    found = run(wish.folder, wish.minutes, wish.least_share)
     print(json.dumps(found))
     return 1 if found["faults"] else 0
 
