@@ -30,10 +30,11 @@ test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of the fast ti
 	$(BIN)/ruff check .
 	$(PYTEST) --tier=fast tests/unit
 
+test-costs: CALIBRATION = tests/unit/search tests/unit/registry tests/unit/selfplay  # show how fast this host is
 test-costs: $(VENV)/dev.stamp kernels tools  ## measure the test files in FILES, or all, and update the table that decides the tiers
 	mkdir -p $(OUT)
 	rm -f $(OUT)/costs.jsonl
-	$(PYTEST) --cost-log=$(OUT)/costs.jsonl -k 'not every_file_is_measured and not tier_fits_its_budget' $(FILES)
+	$(PYTEST) --cost-log=$(OUT)/costs.jsonl -k 'not every_file_is_measured and not tier_fits_its_budget' $(if $(FILES),$(FILES) $(CALIBRATION))
 	$(BIN)/python -m tests.tiers.cost_table $(OUT)/costs.jsonl
 
 check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
@@ -83,6 +84,7 @@ speedup: $(VENV)/run.stamp kernels  ## how much sooner 4 and 16 cores reach the 
 	$(BIN)/python -m benchmarks.speedup report $(GROUPS) --out $(OUT)/speedup/hex8_2p-speedup
 
 soak-short: $(VENV)/dev.stamp kernels tools  ## every soak program in its short mode, or those in SOAKS; some need root
+	@sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m pytest -vv $(or $(SOAKS:%='tests/soak/short_runs.py::test_soak[%]'),tests/soak/short_runs.py)
 
 soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a node and its clients, the loop killed 50 times, nodes of a cluster that learns 100 times, all voters 20 times, nodes that hang, vanish, are slow or full

@@ -9,6 +9,7 @@ import json
 import sys
 from collections import Counter, defaultdict
 from pathlib import Path
+from statistics import median
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
@@ -16,6 +17,7 @@ TABLE = Path(__file__).with_name("costs.csv")
 FAST_CPU_S = 0.5  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
+COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
 BUDGETS_CPU_S = {"fast": 420, "slow": 1550}  # on the host named in docs/measurements.md
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
@@ -81,7 +83,7 @@ def read_table():
     return {line["test"]: Cost(int(line["cases"]), float(line["cpu_s"]), float(line["wall_s"])) for line in lines}
 
 
-def summarize(measurements):
+def summarize(measurements, slowdown=1.0):
     """The table for the lines of a CpuMeter's log. The tests of a file that use a shared fixture split its cost."""
     fixture_seconds = Counter()
     users = Counter()
@@ -95,7 +97,7 @@ def summarize(measurements):
         fixtures = {(file_of(test["test"]), name) for name in (*test["uses"], *test["set_up"])}
         cpu_s = test["cpu_s"] + sum(fixture_seconds[fixture] / users[fixture] for fixture in fixtures)
         name = function_of(test["test"])
-        functions[name] = functions[name].plus(Cost(1, cpu_s, test["wall_s"]))
+        functions[name] = functions[name].plus(Cost(1, cpu_s / slowdown, test["wall_s"]))
 
     table = defaultdict(Cost)
     for name, cost in functions.items():
@@ -105,9 +107,21 @@ def summarize(measurements):
     return dict(table)
 
 
+def scale_to_table(measurements, table):
+    """Like `summarize`, in the seconds of the table's host. The median line is taken to cost what it did before."""
+    measured = summarize(measurements)
+    known = [name for name in measured.keys() & table.keys() if measured[name].cases == table[name].cases]
+    ratios = [measured[name].cpu_s / table[name].cpu_s for name in known if table[name].cpu_s >= LISTED_CPU_S]
+    if len(ratios) < COMPARED_LINES_MIN:
+        sys.exit("too few of the measured tests are in the table to estimate this host's speed; measure more files")
+    slowdown = median(ratios)
+    print(f"this host takes {slowdown:.2f} times the table's CPU seconds, by {len(ratios)} lines")
+    return summarize(measurements, slowdown)
+
+
 def update_table(log):
     """Replace the lines of the files that were measured, and drop those of deleted files."""
-    measured = summarize([json.loads(line) for line in log.read_text().splitlines()])
+    measured = scale_to_table([json.loads(line) for line in log.read_text().splitlines()], read_table())
     files = set(map(file_of, measured))
     kept = {name: cost for name, cost in read_table().items() if file_of(name) not in files}
     lines = [

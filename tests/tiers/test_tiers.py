@@ -9,11 +9,13 @@ import pytest
 
 from tests.tiers.cost_table import (
     BUDGETS_CPU_S,
+    COMPARED_LINES_MIN,
     ROOT,
     SMOKE_TESTS,
     Cost,
     file_of,
     read_table,
+    scale_to_table,
     summarize,
     tier_of,
     total_cost,
@@ -62,6 +64,15 @@ def test_every_file_is_measured():
 def test_the_cost_per_case_decides_the_tier(cost, tier):
     assert tier_of("a.py::test_a[1]", {"a.py::test_a": cost}) == tier
     assert tier_of("a.py::test_new", {"a.py::test_a": cost}) == "fast"
+
+
+def test_a_slower_host_changes_no_cost_but_a_slower_test_does():
+    table = {f"a.py::test_{number}": Cost(1, 2, 1) for number in range(COMPARED_LINES_MIN)}
+    measurements = [{"test": name, "cpu_s": 3, "wall_s": 1, "set_up": {name: 3}, "uses": []} for name in table]
+    measurements[0]["cpu_s"] += 30
+    assert scale_to_table(measurements, table) == table | {"a.py::test_0": Cost(1, 12, 1)}
+    with pytest.raises(SystemExit, match="too few"):
+        scale_to_table(measurements[1:], table)
 
 
 def test_each_test_is_in_exactly_one_tier():
