@@ -117,6 +117,10 @@ def steps(folder: Path, net: str, machines: dict[str, BootedMachine]):
     code, said = rolled_out("one")
     yield step("installed", held=code == 0 and versions() == {"active\nExecStart=/opt/one"}, said=said)
 
+    # Otherwise selfplay rests during the first training run, which may outlast the upgrade.
+    endless = "config set selfplay.bootstrap_games=1000000 --data-dir /var/lib/ringrift"
+    print(machines["a"].run(f"{sys.prefix}/bin/ringrift-p2p {endless}"), file=sys.stderr)
+
     breaking = "printf '#!/bin/sh\\nexit 1\\n' > /opt/two/bin/ringrift-p2p"
     kept = machines[BROKEN].run(f"cat /opt/two/bin/ringrift-p2p; {breaking}")
     code, said = rolled_out("two")
