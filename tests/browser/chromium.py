@@ -16,9 +16,9 @@ from pathlib import Path
 
 import aiohttp
 
+from tests.support.system.waiting import DEADLINE_S
+
 NAMES = ("chromium", "chromium-browser", "google-chrome", "chrome")
-START_S = 60.0
-WAIT_S = 60.0  # the machine may be busy with other tests
 POLL_S = 0.02
 OPTIONS = (
     "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--lang=en",
@@ -79,7 +79,7 @@ class Page:
         self._number += 1
         answer = self._responses[self._number] = asyncio.get_running_loop().create_future()
         await self._socket.send_json({"id": self._number, "method": method, "params": arguments})
-        async with asyncio.timeout(WAIT_S):
+        async with asyncio.timeout(DEADLINE_S):
             found = await answer
         assert "error" not in found, f"{method}: {found['error']}"
         return found["result"]
@@ -164,7 +164,7 @@ async def chromium(folder: Path, *options: str) -> AsyncIterator[Page]:
 
 def _port(file: Path) -> int:
     """The port that the browser has written into its profile."""
-    end = time.monotonic() + START_S
+    end = time.monotonic() + DEADLINE_S
     while time.monotonic() < end:
         if file.exists() and (lines := file.read_text().splitlines()):
             return int(lines[0])

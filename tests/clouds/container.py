@@ -18,6 +18,7 @@ import pytest
 from managers.rental.provider import MachineLaunchSpec
 from tests.clouds.provider_server import own_key
 from tests.support.system.skips import NEEDS_ROOT
+from tests.support.system.waiting import DEADLINE_S
 
 ENTER = """
 set -e
@@ -33,7 +34,6 @@ shift 2
 exec chroot "$top" "$@"
 """
 PROGRAMS = f"{Path(sys.executable).parent}:{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-WAIT_S = 30.0
 GRACE_S = 10.0  # between the signal to end and the kill
 
 
@@ -83,7 +83,7 @@ class Container:
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(grace_s if self.provider == "runpod" else 0.1)
         self._process.kill()
-        self._process.wait(WAIT_S)
+        self._process.wait(DEADLINE_S)
 
     def run(self, script: str) -> str:
         """Run a shell script in it, as the provider would; returns what it prints."""
@@ -95,7 +95,7 @@ class Container:
             env=first.environ(),
             capture_output=True,
             text=True,
-            timeout=WAIT_S,
+            timeout=DEADLINE_S,
             check=False,
         )
         return done.stdout + done.stderr

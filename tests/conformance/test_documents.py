@@ -40,7 +40,7 @@ from tests.deploy.fake_grafana import TOKEN, FakeGrafana
 from tests.soak.debian import LOOP, NODE, SERVICES
 from tests.support.builders.training_shards import shard
 from tests.support.system.skips import slow
-from tests.support.system.waiting import until, wait_until
+from tests.support.system.waiting import DEADLINE_S, until, wait_until
 from tests.tidy import ROOT
 
 NOT_RUN = {
@@ -178,9 +178,7 @@ def test_a_candidate_plays_a_gauntlet(snippet, candidate_output):
     }
 )
 def test_the_diagnosis_finds_the_gauntlet(new_cluster, candidate_output, snippet, expected):
-    wait_until(
-        lambda: expected in new_cluster.run_shell(snippet), lambda: new_cluster.run_shell(snippet), poll_s=1, limit_s=30
-    )
+    wait_until(lambda: expected in new_cluster.run_shell(snippet), lambda: new_cluster.run_shell(snippet), poll_s=1)
 
 
 @covers('grep -i "distribution"', 'grep -i "gauntlet.*exception')
@@ -234,7 +232,7 @@ def test_a_watcher_runs_until_it_is_interrupted(cluster, snippet, expected, tmp_
     try:
         wait_until(lambda: text in log.read_text(), log.read_text, process=process)
         process.send_signal(signal.SIGINT)
-        assert process.wait(60) == exit_code
+        assert process.wait(DEADLINE_S) == exit_code
     finally:
         process.kill()
         process.wait()

@@ -21,7 +21,6 @@ from tests.support.system.prometheus_programs import require_program
 from tests.support.system.waiting import DEADLINE_S
 
 JOB = "ringrift"
-WAIT_S = 60.0
 Target = Mapping[str, Any]  # as in static_configs
 
 
@@ -92,7 +91,7 @@ def prometheus(folder: Path, targets: Sequence[Target], rules: Path) -> Iterator
         yield found
     finally:
         process.terminate()
-        process.wait(30)
+        process.wait(DEADLINE_S)
 
 
 def rules_of(prometheus: Prometheus) -> list[Any]:
@@ -102,7 +101,7 @@ def rules_of(prometheus: Prometheus) -> list[Any]:
 
 def wait_for(process: "subprocess.Popen[bytes]", true: Callable[[], object], log: Path) -> None:
     """Ask again until it is true."""
-    deadline = time.monotonic() + WAIT_S
+    deadline = time.monotonic() + DEADLINE_S
     while True:
         try:
             if true():

@@ -9,6 +9,7 @@ import yaml
 
 from ringrift_core.registry.rollback_alerts import create_rollback_alert_rules
 from tests.support.system.prometheus_programs import require_program
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 
 ALERTS = ROOT / "deploy" / "grafana" / "ringrift-alerts.yaml"
@@ -16,7 +17,7 @@ ALERTS = ROOT / "deploy" / "grafana" / "ringrift-alerts.yaml"
 
 def promtool(folder: Path, *words: str) -> "subprocess.CompletedProcess[str]":
     command = [require_program("promtool"), *words]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=60)
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=DEADLINE_S)
 
 
 def trial(folder: Path, rules: str) -> "subprocess.CompletedProcess[str]":

@@ -30,7 +30,6 @@ from tests.tidy import ROOT
 
 SERVERS: dict[str, type[ProviderServer]] = {"vast": VastServer, "runpod": RunpodServer}
 PATH = f"/workspace:{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of an image without RingRift
-WAIT_S = 90.0
 # a package without dependencies that pip builds without a network; its first node ends at once
 PROJECT = """
 [build-system]
@@ -129,7 +128,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
     def work(container: Container, _: Market) -> None:
         (container.volume / "nvidia-smi").symlink_to("/bin/true")
         container.start("198.51.100.7", 33526)
-        wait_until(lambda: len(calls()) == 3, container.log.read_text, limit_s=WAIT_S)
+        wait_until(lambda: len(calls()) == 3, container.log.read_text)
         assert calls() == [f"tokens use good-token --data-dir {data}.new", node, node]
         said = container.run(f"{order.start}\nwait; cat /workspace/ringrift/node.log")
         assert "a node is already running here" in said
@@ -139,7 +138,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
         assert own_key(container.machine_id) not in logins
         container.stop()
         container.start("198.51.100.8", 40000)
-        wait_until(lambda: len(calls()) == 4, container.log.read_text, limit_s=WAIT_S)
+        wait_until(lambda: len(calls()) == 4, container.log.read_text)
         assert calls()[3] == node
         assert (home / "compiler").read_text().split() == ["install"] * 2, "a restart loses the system's packages"
         assert "PORT_8770=40000" in container.run("cat /etc/environment")
@@ -152,7 +151,7 @@ def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_st
 def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, source: str):
     def work(container: Container, market: Market) -> None:
         container.start("198.51.100.7", 33526)
-        wait_until(lambda: not market.computing(), container.log.read_text, limit_s=WAIT_S)
+        wait_until(lambda: not market.computing(), container.log.read_text)
 
     use(provider, tmp_path / "token", build_launch_spec("rr-1", "bad-token", source, lost_minutes=0), work)
     use(provider, tmp_path / "source", build_launch_spec("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)

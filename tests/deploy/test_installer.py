@@ -16,6 +16,7 @@ import yaml
 
 from tests.deploy.fake_grafana import PASSWORD, TOKEN, VIEWER, FakeGrafana
 from tests.support.nodes.recorded_node import RecordedNode
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 
 SCRIPT = ROOT / "deploy" / "install-grafana-dashboard.sh"
@@ -33,7 +34,13 @@ def install(*words: str, **variables: str) -> "subprocess.CompletedProcess[str]"
     environment = {"PATH": os.environ["PATH"], "GRAFANA_URL": "none", **variables}
     command = ["sh", str(SCRIPT), *words]
     return subprocess.run(
-        command, env=environment, capture_output=True, text=True, check=False, timeout=60, stdin=subprocess.DEVNULL
+        command,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=DEADLINE_S,
+        stdin=subprocess.DEVNULL,
     )
 
 
@@ -59,7 +66,7 @@ def test_a_password_can_be_typed_and_is_not_shown(grafana: FakeGrafana):
         prompt = f"Password of admin at {grafana.url}: "
         assert process.stdout.read(len(prompt)) == prompt
         os.write(terminal, f"{PASSWORD}\n".encode())
-        assert "The dashboard is at" in process.communicate(timeout=60)[0]
+        assert "The dashboard is at" in process.communicate(timeout=DEADLINE_S)[0]
     assert termios.tcgetattr(end)[3] & termios.ECHO
     os.write(end, b"end")
     assert os.read(terminal, 1000) == b"end"

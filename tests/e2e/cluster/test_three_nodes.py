@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.system.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -30,7 +31,7 @@ def named_at(hosts: Sequence[str]) -> list[str]:
     """The names of the nodes that answer at some addresses, as a person's loop over `alive_hosts` finds them."""
     found = []
     for host in hosts:
-        with urllib.request.urlopen(f"http://{host}/health", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://{host}/health", timeout=DEADLINE_S) as answer:
             found.append(json.loads(answer.read())["node_id"])
     return found
 

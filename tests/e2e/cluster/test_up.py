@@ -27,7 +27,6 @@ SETTINGS = (
     "node.health_port=0",
     "jobs.stop_seconds=1",
 )
-WAIT_S = 60.0
 POLL_S = 0.05
 
 
@@ -54,7 +53,7 @@ class Running:
 
     def until(self, what: Callable[[], bool]) -> None:
         """Wait for something that the lines tell."""
-        wait_until(what, lambda: (self.nodes, self.said), limit_s=WAIT_S, poll_s=POLL_S, process=self.process)
+        wait_until(what, lambda: (self.nodes, self.said), poll_s=POLL_S, process=self.process)
 
     def pids(self) -> list[int]:
         """Of the nodes that run."""
@@ -66,8 +65,8 @@ class Running:
     def end(self, number: signal.Signals) -> None:
         """Signal it and wait."""
         self.process.send_signal(number)
-        self.process.wait(WAIT_S)
-        self._reader.join(WAIT_S)
+        self.process.wait(DEADLINE_S)
+        self._reader.join(DEADLINE_S)
 
     def left(self) -> list[int]:
         """Processes of it that are still there."""
@@ -77,7 +76,7 @@ class Running:
         """Kill it, if it still runs."""
         self.process.kill()
         self.process.wait()
-        self._reader.join(WAIT_S)
+        self._reader.join(DEADLINE_S)
         assert self.process.stdout is not None
         self.process.stdout.close()
 
@@ -143,7 +142,7 @@ def test_two_nodes_come_one_comes_back_and_after_ctrl_c_nobody_is_left(cluster: 
 def test_nobody_is_left_when_it_is_killed(cluster: Running):
     cluster.until(lambda: len(cluster.pids()) == 2)
     cluster.end(signal.SIGKILL)
-    deadline = time.monotonic() + WAIT_S
+    deadline = time.monotonic() + DEADLINE_S
     while cluster.left():
         assert time.monotonic() < deadline, cluster.left()
         time.sleep(POLL_S)

@@ -31,6 +31,7 @@ from tests.e2e.programs.exchange_cluster import NAMES, ExchangeCluster, Exchange
 from tests.support.builders.cluster_state import digest, selfplay, training
 from tests.support.builders.training_shards import count_samples, games, shard
 from tests.support.nodes.file_holder import GAME, NOON, random_content
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.stored_gauntlets import played
 
 
@@ -133,7 +134,7 @@ def test_the_first_games_of_a_cluster_do_not_wait_for_the_usual_interval(
 
     async def test(world: ExchangeCluster) -> None:
         keepers = [world[name].exchange.shards for name in NAMES]
-        async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(DEADLINE_S), asyncio.TaskGroup() as group:
             services = [group.create_task(keeper.service.run(lambda: None)) for keeper in keepers]
             while min(keeper.passes.ended for keeper in keepers) < 1:  # noqa: ASYNC110 - there is no event for it
                 await asyncio.sleep(0.01)

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 from managers.machine.state_manager import StateManager
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 
 KILLS = 3
@@ -23,7 +24,7 @@ def killed(path: Path, first: int) -> int:
             assert keeper.stdout.readline()
         os.kill(keeper.pid, signal.SIGKILL)
         rest = keeper.stdout.read().split()
-        keeper.wait(30)
+        keeper.wait(DEADLINE_S)
     return int(rest[-1]) if rest else first + ACKNOWLEDGED - 1
 
 

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from tests.clouds.market import CallFault, Host
 from tests.soak.harness.rented_machines import PROGRAM, Owner, RentedMachines, joined
 from tests.support.system.certificates import write_certificate
+from tests.support.system.waiting import DEADLINE_S
 
 
 def test_one_command_rents_a_cluster_with_tls_and_another_one_ends_it(tmp_path: Path):
@@ -25,13 +26,13 @@ async def rent_and_end(folder: Path) -> None:
         owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
         process = owner.start()
         try:
-            await owner.until(lambda costs: joined(costs) == 2, seconds=120)
+            await owner.until(lambda costs: joined(costs) == 2)
             assert len(cloud.market.existing()) == 2
             log = owner.folder.with_suffix(".log").read_text()
             assert log.startswith("machines:  2 of at most 2")
             assert "machine awake" in log
             guest = [*PROGRAM, "rent", "--data-dir", str(folder / cloud.market.existing()[0].order.name)]
-            refused = await asyncio.to_thread(subprocess.run, guest, capture_output=True, text=True, timeout=60)
+            refused = await asyncio.to_thread(subprocess.run, guest, capture_output=True, text=True, timeout=DEADLINE_S)
             assert "guests may not GET /costs" in refused.stderr
             ordered = cloud.market.existing()[0].order.environment
             assert await asyncio.to_thread(download, ordered["RENTAL_SOURCE"]) == (200, ordered["RENTAL_SHA256"])
@@ -48,7 +49,7 @@ async def rent_and_end(folder: Path) -> None:
 
 def download(url: str) -> tuple[int, str]:
     """The status of a visitor's request, and the SHA-256 of the answer."""
-    with closing(HTTPConnection(urlsplit(url).netloc, timeout=60)) as connection:
+    with closing(HTTPConnection(urlsplit(url).netloc, timeout=DEADLINE_S)) as connection:
         connection.request("GET", urlsplit(url).path, headers={"Via": "a visitor"})
         answer = connection.getresponse()
         return answer.status, hashlib.sha256(answer.read()).hexdigest()
@@ -62,7 +63,7 @@ async def end_alone(folder: Path) -> None:
     async with RentedMachines(folder, [Host("h1")], "runpod") as cloud:
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0, max_nodes=1)
         process = owner.start()
-        await owner.until(lambda costs: len(costs.machines) == 1, seconds=60)
+        await owner.until(lambda costs: len(costs.machines) == 1)
         process.kill()
         process.wait()
         assert "no rented machines are left" in await owner.end_all()
@@ -75,7 +76,7 @@ def test_with_a_private_address_nothing_is_rented(tmp_path: Path):
             owner = Owner(tmp_path / "owner", cloud, "192.168.1.7:8770", budget_dollars=5.0)
             process = owner.start()
             try:
-                await owner.until(lambda costs: "could reach this cluster at 192.168.1.7:8770" in costs.waits, 60)
+                await owner.until(lambda costs: "could reach this cluster at 192.168.1.7:8770" in costs.waits)
                 assert cloud.market.every == {}
             finally:
                 process.terminate()

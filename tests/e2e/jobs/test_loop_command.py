@@ -18,7 +18,6 @@ from tests.support.system.waiting import DEADLINE_S, wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 180.0
-END_S = 40.0  # for jobs to be stopped, on a busy machine
 SETTINGS = (
     "selfplay.bootstrap_sims=0", "selfplay.bootstrap_games=1000000", "jobs.stop_seconds=2", "node.port=0",
     "node.health_port=0", "node.disk_floor_gb=0", "node.node_id=here",
@@ -105,7 +104,7 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
     wait_until(loop.plays, "selfplay after the halt", limit_s=WAIT_S)
 
     loop.process.send_signal(signal.SIGTERM)
-    out, err = loop.process.communicate(timeout=END_S)
+    out, err = loop.process.communicate(timeout=DEADLINE_S)
     assert (loop.process.returncode, err) == (0, "")
     assert job_processes(loop.folder) == []
     events = [json.loads(line)["event"] for line in out.splitlines()]
@@ -123,7 +122,7 @@ def test_a_halt_outlives_the_loop_and_can_be_said_without_one(loop: Running):
     folder = str(loop.folder)
     wait_until(loop.responses, "the loop to answer", limit_s=WAIT_S)
     loop.process.send_signal(signal.SIGINT)
-    loop.process.communicate(timeout=END_S)
+    loop.process.communicate(timeout=DEADLINE_S)
     assert loop.process.returncode == 130
     assert run_cli("loop", "--data-dir", folder, "--halt", "--reason", "before the start").stdout == "halted\n"
     again = ringrift("--data-dir", folder, "--minutes", "0.03", "--plain", "--set", "node.metrics_port=0")

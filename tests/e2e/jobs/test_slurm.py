@@ -13,6 +13,7 @@ import psutil
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from ringrift_core.selfplay.shard_io import read_shard
 from tests.support.system.slurm import SlurmCluster, run_command
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 
 COMMAND = [sys.executable, "-P", "-m", "managers.jobs.slurm_job"]
@@ -63,7 +64,7 @@ def test_a_job_runs_through_slurm_and_ends_when_it_is_told_to(tmp_path: Path):
         while json.loads(endless.stdout.readline())["event"] != "progress":
             pass
         endless.send_signal(signal.SIGTERM)
-        said, _ = endless.communicate(timeout=60)
+        said, _ = endless.communicate(timeout=DEADLINE_S)
         assert endless.returncode == 0
         assert json.loads(said.splitlines()[-1])["event"] == "done"
         assert run_command("squeue", "-h", "--me", "-t", "RUNNING,PENDING") == ""

@@ -21,7 +21,6 @@ from tests.support.system.waiting import DEADLINE_S
 
 NODE = Path(sys.executable).parent / "ringrift-p2p"
 WAIT_S = 180.0
-END_S = 30.0  # jobs have jobs.stop_seconds, on a busy machine
 SETTINGS = (
     "node.disk_floor_gb=0",
     "node.disable_local_tasks=true",
@@ -100,7 +99,7 @@ def test_a_bare_folder_becomes_a_node_that_is_asked_and_ended(node: Running):
 
     children = psutil.Process(node.process.pid).children(recursive=True)
     node.process.send_signal(signal.SIGTERM)
-    _, err = node.process.communicate(timeout=END_S)
+    _, err = node.process.communicate(timeout=DEADLINE_S)
     assert (node.process.returncode, err) == (0, "")
     assert [child for child in children if child.is_running()] == []
     away = run_cli("status", "--data-dir", folder, command=main)
@@ -126,7 +125,7 @@ def test_a_node_whose_peers_do_not_answer_says_what_it_waits_for_and_ends_when_i
         with pytest.raises(RingriftError, match=f"has not joined.*not reached: {nobody}"):
             call_node(NodeTarget(data_dir=tmp_path), "/config/cluster")
         waiting.process.send_signal(signal.SIGTERM)
-        _, err = waiting.process.communicate(timeout=END_S)
+        _, err = waiting.process.communicate(timeout=DEADLINE_S)
         assert (waiting.process.returncode, err) == (0, "")
     finally:
         waiting.process.kill()

@@ -23,8 +23,6 @@ from tests.support.system.ports import free_ports
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
-WAIT_S = 90.0
-END_S = 40.0
 TOKEN = "admin-token-of-a-test"
 SETTINGS = ("node.node_id=here", "node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_port=0")
 
@@ -71,7 +69,7 @@ class Node:
     def stream(self, last_id: str, until: str) -> list[tuple[str, str]]:
         """Cursors and types of a stream until one of a type comes."""
         found: list[tuple[str, str]] = []
-        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=WAIT_S)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
             connection.request("GET", "/events", headers={"Accept": "text/event-stream", "Last-Event-ID": last_id})
             answer = connection.getresponse()
             assert answer.status == 200
@@ -90,10 +88,10 @@ class Node:
 def running(folder: Path) -> Iterator[Node]:
     node = Node(folder)
     try:
-        wait_until(node.responses, "the node to answer", limit_s=WAIT_S)
+        wait_until(node.responses, "the node to answer")
         yield node
         node.process.send_signal(signal.SIGTERM)
-        _, err = node.process.communicate(timeout=END_S)
+        _, err = node.process.communicate(timeout=DEADLINE_S)
         assert (node.process.returncode, err) == (0, "")
     finally:
         if node.process.poll() is None:
@@ -112,7 +110,7 @@ def test_a_node_answers_its_table_takes_orders_and_its_events_outlive_a_restart(
                 kind = {"/metrics": METRICS_TYPE, "/dashboard": "text/html"}.get(path, "application/json")
                 assert path == "/" or headers["Content-Type"].startswith(kind)
         assert [node.ask("GET", path, port=node.health_port)[0] for path in ("/health", "/jobs")] == [200, 404]
-        wait_until(lambda: bool(node.get("/status")["recent_events"]), "events in the status", limit_s=WAIT_S)
+        wait_until(lambda: bool(node.get("/status")["recent_events"]), "events in the status")
         status = node.get("/status")
         assert (status["form"], status["node_id"], status["role"]) == ("ringrift.status/2", "here", "leader")
         assert status["self"]["addresses"] == [f"127.0.0.1:{node.port}", f"127.0.0.1:{node.health_port}"]
@@ -138,7 +136,7 @@ def test_python_selects_each_sync_strategy(tmp_path: Path, monkeypatch):
     with running(tmp_path) as node:
         monkeypatch.setenv("RINGRIFT_P2P_URL", f"http://127.0.0.1:{node.port}")
         monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", TOKEN)
-        wait_until(lambda: node.get("/config/cluster")["writable"], "the initial settings", limit_s=WAIT_S)
+        wait_until(lambda: node.get("/config/cluster")["writable"], "the initial settings")
         daemon = AutoSyncDaemon.get_instance()
         for strategy in SyncStrategy:
             asyncio.run(daemon.set_strategy(strategy))

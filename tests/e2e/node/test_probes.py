@@ -86,7 +86,7 @@ def test_serve_is_live_while_it_starts_and_ready_without_its_cluster():
             assert run_health_check() == 0
         finally:
             server.terminate()
-            server.wait(60)
+            server.wait(DEADLINE_S)
 
 
 def find_worker(server):

@@ -22,6 +22,7 @@ from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
 from ringrift_core.storage import write_atomic
 from tests.conformance.web_game import RECORDS, accepted_keys, expects_null, move_key
 from tests.support.builders.champion_ratings import bundled_result
+from tests.support.system.waiting import DEADLINE_S
 
 NET = expert_net_path(ConfigKey("hex8", 2))
 
@@ -49,7 +50,7 @@ def build_request(difficulty: int = 5, **changes) -> dict:
 
 
 def announce_body(server: ServeProcess, size: int) -> closing[http.client.HTTPConnection]:
-    connection = http.client.HTTPConnection(server.url.removeprefix("http://"), timeout=60)
+    connection = http.client.HTTPConnection(server.url.removeprefix("http://"), timeout=DEADLINE_S)
     connection.request("POST", "/ai/move", headers={"Content-Length": str(size)})
     return closing(connection)
 

@@ -24,7 +24,7 @@ from ringrift_core.training.trainer import parameter_groups
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.builders.training_shards import KEY, games, shard, spec, train
 from tests.support.system.cli_runner import run_cli
-from tests.support.system.waiting import wait_until
+from tests.support.system.waiting import DEADLINE_S, wait_until
 from tests.unit.nn.positions import encoded, random_positions
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
@@ -237,7 +237,7 @@ def is_alive(process: psutil.Process) -> bool:
 
 
 def assert_ended(processes: list[psutil.Process]) -> None:
-    wait_until(lambda: not any(map(is_alive, processes)), lambda: [*filter(is_alive, processes)], limit_s=60)
+    wait_until(lambda: not any(map(is_alive, processes)), lambda: [*filter(is_alive, processes)])
 
 
 def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: Path, data: Path, hold):
@@ -270,7 +270,7 @@ def test_nothing_is_left_of_a_job_on_several_gpus_that_is_killed(tmp_path: Path,
         processes = first_saved(run, 2)
         ranks = [it for it in processes if it.cmdline()[3:4] == ["ringrift_core.jobs"]]
         (psutil.Process(run.pid) if victim == "the job" else ranks[1]).kill()
-        _, stderr = run.communicate(timeout=60)  # ranks hold these pipes too
+        _, stderr = run.communicate(timeout=DEADLINE_S)  # ranks hold these pipes too
     assert_ended(processes)
     assert run.returncode == (-signal.SIGKILL if victim == "the job" else 1)
     assert victim == "the job" or "SIGKILL" in stderr

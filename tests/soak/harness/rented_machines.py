@@ -3,7 +3,7 @@
     async with RentedMachines(folder, hosts) as cloud:
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0)
         process = owner.start()
-        await owner.until(lambda costs: joined(costs) == 2, seconds=60)
+        await owner.until(lambda costs: joined(costs) == 2)
 
 What a container does besides is tested by tests/deploy/test_bootstrap.py.
 """
@@ -28,10 +28,10 @@ from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
 from tests.soak.harness.rented_hosts import LOOPBACK, MachineHosts
+from tests.support.system.waiting import DEADLINE_S
 
 PROGRAM = (sys.executable, "-P", "-m", "p2p")
 WATCH_S = 0.3
-COMMAND_S = 120.0
 PROMPT = MarketTimings(making_s=(0.1, 0.5), loading_s=(0.5, 1.5), listed_s=(0.0, 1.0), late_s=(0.0, 2.0))
 FIXED = ("node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0")
 
@@ -51,6 +51,7 @@ class RentedMachines:
         self._server = {"vast": VastServer, "runpod": RunpodServer}[provider](self.market, time.time)
         self._server.address, self._server.open_socket = places.provider_address, places.open_socket
         self._processes: dict[str, subprocess.Popen[bytes]] = {}  # by machine
+        self.owners: list[subprocess.Popen[bytes]] = []  # ended with the account, or a failed test would hold a port
 
     async def __aenter__(self) -> Self:
         await self._server.__aenter__()
@@ -63,6 +64,8 @@ class RentedMachines:
             await self._watching
         for name in list(self._processes):
             self._end(name)
+        for owner in self.owners:
+            kill_tree(owner)
         await self._server.__aexit__(*error)
 
     @property
@@ -99,11 +102,7 @@ class RentedMachines:
             self._processes[machine.machine_id] = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 
     def _end(self, name: str) -> None:
-        process = self._processes.pop(name)
-        for member in process_tree(process.pid) if process.poll() is None else ():
-            with suppress(psutil.NoSuchProcess):
-                member.kill()
-        process.wait()
+        kill_tree(self._processes.pop(name))
 
 
 class Owner:
@@ -113,6 +112,7 @@ class Owner:
         """`advertise`: the address that the node gives to others; `rental`: settings, besides short times."""
         self.folder = folder
         self._file = folder.with_suffix(".json")
+        self._started = cloud.owners
         self._at_home = cloud.places.at_home
         self._ordinary = {**copy_environment(), **cloud.places.environment}
         self._environment = {**self._ordinary, f"{cloud.provider.upper()}_API_KEY": KEY}
@@ -132,7 +132,9 @@ class Owner:
         self._file.write_text(json.dumps(self.settings))
         with self.folder.with_suffix(".log").open("ab") as log:
             words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder), *options])
-            return subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
+            process = subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
+        self._started.append(process)
+        return process
 
     async def cost_report(self) -> CostReport | None:
         """What `rent` prints; None while no node runs."""
@@ -153,10 +155,10 @@ class Owner:
         command = self._at_home([*PROGRAM, *words, "--data-dir", str(self.folder)])
         return await asyncio.to_thread(
             subprocess.run, command, env=env or self._ordinary, capture_output=True, text=True, check=False,
-            timeout=COMMAND_S,
+            timeout=DEADLINE_S,
         )  # fmt: skip
 
-    async def until(self, holds: Callable[[CostReport], bool], seconds: float) -> CostReport:
+    async def until(self, holds: Callable[[CostReport], bool], seconds: float = 2 * DEADLINE_S) -> CostReport:
         """The first costs that are as they should be."""
         end, costs = time.monotonic() + seconds, None
         while time.monotonic() < end:
@@ -165,6 +167,13 @@ class Owner:
                 return costs
             await asyncio.sleep(1.0)
         raise AssertionError(f"after {seconds:.0f} s: {costs}")
+
+
+def kill_tree(process: subprocess.Popen[bytes]) -> None:
+    for member in process_tree(process.pid) if process.poll() is None else ():
+        with suppress(psutil.NoSuchProcess):
+            member.kill()
+    process.wait()
 
 
 def process_tree(pid: int) -> list[psutil.Process]:

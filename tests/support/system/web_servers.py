@@ -13,11 +13,11 @@ from time import monotonic, sleep
 
 from tests.support.system.certificates import write_certificate
 from tests.support.system.skips import DEBIAN_TOOLS, skip_missing
+from tests.support.system.waiting import DEADLINE_S
 from tests.tidy import ROOT
 
 UNPACKED = Path(sys.prefix) / "web"  # by tests/get_web_servers.sh
 HOST = "games.example.org"
-START_S = 60.0
 LANGUAGES = {"nginx": "nginx", "caddy": "caddy", "haproxy": "haproxy", "traefik": "yaml"}  # of the guide's blocks
 SHORTEST = {  # no header is set; nginx speaks HTTP/1.1 as its newest versions do
     "nginx": "server { listen 443; location / { proxy_pass http://127.0.0.1:8770; proxy_http_version 1.1; } }",
@@ -88,7 +88,7 @@ def web_server(name: str, block: str, folder: Path, port: int, node_port: int) -
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(words, cwd=folder, env=environment, stdout=log, stderr=log)
     try:
-        until = monotonic() + START_S
+        until = monotonic() + DEADLINE_S
         while not _is_listening(port):
             assert process.poll() is None, (folder / "log").read_text()
             assert monotonic() < until, f"{name} does not start"
