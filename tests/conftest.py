@@ -18,7 +18,6 @@ from tests.tiers.cpu_meter import CpuMeter
 
 TESTS = Path(__file__).parent
 JOB_NICE = 10  # as in ringrift_core/system/cpu_priority.py, which is not imported before the variables below are set
-YOUNG_OBJECTS_MAX = 20_000  # between two garbage collections; Python's 700 slow the tests that build many objects
 
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it
     os.environ.pop(key, None)
@@ -42,7 +41,6 @@ def pytest_collection():
     finally:
         gc.collect()
         gc.freeze()
-        gc.set_threshold(YOUNG_OBJECTS_MAX)
         gc.enable()
 
 
