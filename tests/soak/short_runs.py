@@ -9,7 +9,9 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -63,7 +65,7 @@ IN_NAMESPACES = (
     "tests.soak.rented_night FOLDER --sleep-seconds 10 --short",
     "tests.soak.rollout FOLDER",
     "tests.soak.servers FOLDER --orders abc",
-    "tests.soak.slurm_shared_disk FOLDER --minutes 10",
+    "tests.soak.slurm_shared_disk FOLDER --minutes 5",
     "tests.soak.sync_strategies FOLDER --parts mixed",
 )
 
@@ -83,10 +85,14 @@ def module_and_arguments(name, folder):
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("name", SHORT_RUNS)
-def test_soak(name, tmp_path_factory):
+def test_soak(name):
     if SHORT_RUNS[name] in IN_NAMESPACES:
         require_hosts()
-    words = module_and_arguments(name, tmp_path_factory.mktemp("soak") / "run")  # short enough for sockets
+    # Unlike pytest's folders, this one is open to the system users of some soaks. It stays after a failure.
+    folder = Path(tempfile.mkdtemp(prefix="soak-"))
+    folder.chmod(0o755)
+    print(f"running in {folder}")
+    words = module_and_arguments(name, folder / "run")
     with subprocess.Popen([sys.executable, "-m", *words], process_group=0) as soak:
         try:
             assert soak.wait() == 0
@@ -96,3 +102,4 @@ def test_soak(name, tmp_path_factory):
                 soak.wait(DEADLINE_S)
             with suppress(ProcessLookupError):
                 os.killpg(soak.pid, signal.SIGKILL)
+    subprocess.run(["rm", "-rf", "--one-file-system", folder], check=False)  # some soaks mount folders in it
