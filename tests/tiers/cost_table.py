@@ -18,7 +18,7 @@ FAST_CPU_S = 0.5  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
 COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
-BUDGETS_CPU_S = {"fast": 420, "slow": 1550}  # on the host named in docs/measurements.md
+BUDGETS_CPU_S = {"fast": 430, "slow": 1470}  # on the host named in docs/measurements.md
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
     {
