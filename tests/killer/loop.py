@@ -264,7 +264,7 @@ class LoopKiller:
 
     # ---- the end ----
 
-    def settled(self, life: LoopProcess) -> None:
+    def settled(self, life: LoopProcess, stale_listing_s: float = 0.0) -> None:
         """Let the last life go on, come to rest and end in good order; compare everything."""
         if self.ledger.halted:
             self.ordered(life, "resume")
@@ -281,6 +281,7 @@ class LoopKiller:
             self.faults.append(f"the last life ended with exit code {code}")
         if left := self._marks.left():
             self.faults.append(f"processes are left at the end: {left}")
+        time.sleep(stale_listing_s)  # a shared folder lists the latest shards only after this long
         state = state_on_disk(self.folder, self._folder / "aside")
         self.faults += self.ledger.lost(self.folder, state) + unsound(self.folder, state)
 

@@ -81,7 +81,7 @@ def inside(folder: Path, minutes: float) -> int:
     try:
         life = killer.born()
         learn(killer, life, minutes * 60)
-        killer.settled(life)
+        killer.settled(life, STALE_S)
     finally:
         killer.close()
     runs = [dict(it.partition("=")[::2] for it in line.split()) for line in (folder / "log" / "ended").open()]
