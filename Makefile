@@ -30,7 +30,7 @@ test-fast: $(VENV)/dev.stamp kernels  ## lint, and the unit tests of the fast ti
 	$(BIN)/ruff check .
 	$(PYTEST) --tier=fast tests/unit
 
-test-costs: CALIBRATION = tests/unit/search tests/unit/registry tests/unit/selfplay  # show how fast this host is
+test-costs: CALIBRATION = tests/unit/cli tests/unit/config tests/unit/registry  # scale with the host as the whole suite does
 test-costs: $(VENV)/dev.stamp kernels tools  ## measure the test files in FILES, or all, and update the table that decides the tiers
 	mkdir -p $(OUT)
 	rm -f $(OUT)/costs.jsonl
