@@ -271,7 +271,8 @@ class LoopKiller:
         progress = {"data_counted", "candidate_added", "job_succeeded"}
         self.await_(life, lambda names: bool(names & progress), SETTLE_S, "no progress after the last kill")
         self.ordered(life, "halt")
-        while self.await_(life, bool, QUIET_S):
+        # A shared folder lists the last shards late, and the loop counts them only then.
+        while self.await_(life, bool, QUIET_S + stale_listing_s):
             pass
         self._installed()
         life.release()
@@ -281,7 +282,6 @@ class LoopKiller:
             self.faults.append(f"the last life ended with exit code {code}")
         if left := self._marks.left():
             self.faults.append(f"processes are left at the end: {left}")
-        time.sleep(stale_listing_s)  # a shared folder lists the latest shards only after this long
         state = state_on_disk(self.folder, self._folder / "aside")
         self.faults += self.ledger.lost(self.folder, state) + unsound(self.folder, state)
 
