@@ -1,7 +1,6 @@
 """The whole replicated state, and a command's result with the transitions that it causes."""
 
 from enum import StrEnum
-from functools import lru_cache
 from typing import Literal
 
 from pydantic import Field
@@ -128,7 +127,7 @@ class ClusterState(StateRecord):
 
     def learner(self, game: str) -> Learner:
         """The learning state of a configuration; an empty one if there is none yet."""
-        return self.learners.get(game) or _empty_learner(game)
+        return self.learners.get(game) or Learner(game=game)
 
     def find_node(self, node: str) -> Member | GuestInvitation | None:
         """The record of a node that may sign calls: a member, or a guest that has yet to join."""
@@ -177,12 +176,6 @@ class ClusterState(StateRecord):
         """The voters; in a cluster without a list of them, the leader alone."""
         leadership = self.roles.get(LEADER)
         return self.voters or (() if leadership is None else (leadership.node,))
-
-
-@lru_cache
-def _empty_learner(game: str) -> Learner:
-    """Cached, because each pass of a decider asks for the configurations that nobody has played."""
-    return Learner(game=game)
 
 
 def is_large_cluster(state: ClusterState) -> bool:
