@@ -113,14 +113,14 @@ class GameLookupApi:
         first_ply = parse_from_ply_param(request)
         own_only = SENDER in request
         fetch = partial(self.fetch_recording, game_id, first_ply, own_only=own_only)
-        return json_io.raw_json_response(await self._live_cache.get_or_compute((game_id, first_ply, own_only), fetch))
+        recording = await self._live_cache.get_or_compute((game_id, first_ply, own_only), fetch)
+        return json_io.compressed_json_response(recording)
 
     async def _get_game(self, request: web.Request) -> web.Response:
         own_only = SENDER in request
         first_ply = parse_from_ply_param(request)
-        return json_io.raw_json_response(
-            await self.fetch_recording(request.match_info["id"], first_ply, own_only=own_only)
-        )
+        recording = await self.fetch_recording(request.match_info["id"], first_ply, own_only=own_only)
+        return json_io.compressed_json_response(recording)
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
         """Return a game as JSON (`GameRecording`), with its plies from `first` on.

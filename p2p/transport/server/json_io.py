@@ -21,6 +21,7 @@ from ringrift_core.config.input_coercion import coerce_value
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
 LIMIT_MAX = 1000  # most rows in a response
 LIMIT_DEFAULT = 100
+INLINE_BYTES_MAX = 16 << 10  # larger responses are compressed in a thread
 DEPTH_MAX = 32  # the deepest allowed nesting of lists and objects
 # Matches a JSON string or a bracket. An unterminated string matches to the end, so that each byte is scanned once.
 _TOKEN = re.compile(rb'"(?:[^"\\]|\\.)*+(?:"|\\?\Z)|[\[{]|[\]}]', re.DOTALL)
@@ -34,6 +35,16 @@ def json_response(record: BaseModel, status: int = 200) -> web.Response:
 def raw_json_response(content: str | bytes, status: int = 200) -> web.Response:
     """Return a response with JSON that is serialized already."""
     return web.Response(body=content, status=status, content_type="application/json")
+
+
+def compressed_json_response(content: bytes) -> web.Response:
+    """Like `raw_json_response`, but compressed if the request's `Accept-Encoding` allows it."""
+    headers = {"Vary": "Accept-Encoding"}
+    response = web.Response(
+        body=content, content_type="application/json", headers=headers, zlib_executor_size=INLINE_BYTES_MAX
+    )
+    response.enable_compression()
+    return response
 
 
 def parse_limit_param(request: web.Request) -> int:

@@ -5,6 +5,7 @@ import os
 import signal
 from pathlib import Path
 
+import aiohttp
 import numpy as np
 import pytest
 
@@ -48,6 +49,14 @@ def replayed(recording: Json) -> None:
     assert (outcome.winner, outcome.reason) == (recording["winner"], recording["reason"])
 
 
+async def assert_compressed_on_request(url: str) -> None:
+    async with aiohttp.ClientSession() as http:
+        plain = await http.get(url, headers={"Accept-Encoding": "identity"})
+        compressed = await http.get(url, headers={"Accept-Encoding": "gzip"})
+        assert await compressed.json() == await plain.json()
+        assert compressed.content_length < plain.content_length / 4
+
+
 @pytest.mark.parametrize("key", ["hex8_2p", "square8_3p", "square19_2p", "hexagonal_2p"])
 def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_path: Path, key: str):
     async def run() -> None:
@@ -66,6 +75,8 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
             recording = await node.request("GET", f"/games/{saved['id']}")
             assert recording["plies"] == done["plies"]
             assert (recording["winner"], recording["seats"]) == (done["winner"], done["seats"])
+            await assert_compressed_on_request(f"{node.url}/games/{saved['id']}")
+            await assert_compressed_on_request(f"{node.url}/games/live/{saved['id']}")
             assert await node.request("DELETE", f"/play/{state['id']}") == {"ended": True}
             await node.request("GET", f"/play/{state['id']}", status=404)
 
