@@ -26,6 +26,7 @@ CHUNK_GAMES = 64  # games that a gauntlet plays between two decisions
 USUAL_GAMES = {"random": 114, "heuristic": 114, "no_solver": 50, "no_net": 50, "champion": 800, "anchor": 200}
 GAME_CAPS = {rule.opponent.value: rule.cap for rule in TWO_PLAYER_RULES}
 NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
+NO_NET_COST = 3  # games against the search without a net take two to five times as long as those against a baseline
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +51,9 @@ class MatchupLengthForecast:
 
     @property
     def cost_per_game(self) -> int:
-        """The relative cost of one game: 2 if the opponent is a champion or an anchor net, else 1."""
+        """The relative cost of one game, which is 1 if the opponent does not search."""
+        if self.role == OpponentRole.NO_NET:
+            return NO_NET_COST
         return 2 if self.role in NET_ROLES else 1
 
 
@@ -140,7 +143,7 @@ class ProgressEstimator:
         else:
             return None
 
-        # Progress is measured in cost, because games between two nets take longer.
+        # Progress is measured in cost, because games between two searches take longer.
         matchups = list(self._all_matchup_forecasts(task))
         played_games = sum(matchup.played for matchup in matchups)
         played_cost = sum(matchup.played * matchup.cost_per_game for matchup in matchups)

@@ -31,7 +31,7 @@ CELLS = 64  # the number of cells of the board on which the costs were measured
 # Each cost is a pair: the seconds on that board, and the power of the number of cells with which they grow.
 HEURISTIC_GAME = (0.025, 1.9)  # a selfplay game without a net
 NET_GAME = (0.2, 1.3)  # a selfplay game with a net
-GAUNTLET_GAME = (0.5, 1.3)  # a gauntlet game against a player without a net
+GAUNTLET_GAME = (0.2, 1.3)  # a gauntlet game against a player that does not search
 STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 
 USUAL_STEPS = 2500  # the assumed length of a run whose steps are not configured

@@ -84,3 +84,10 @@ def test_no_strange_number_in_a_report_breaks_the_meter(task: Task):
 def test_a_gauge_beyond_its_bounds_is_refused(fields: str):
     with pytest.raises(ValidationError):
         ProgressMetrics.model_validate_json(f"{{{fields}}}")
+
+
+def test_games_against_a_search_are_expected_to_take_longer():
+    roles = ("random", "heuristic", "no_solver")
+    reports = ((10.0 * number, row(role, 50, 4.0)) for number, role in enumerate(roles, start=1))
+    left_s = gauges(GAUNTLET, *reports)[-1].run.likely_s - 30
+    assert 20 <= left_s <= 50, "50 games against the search without a net take two to five times as long"
