@@ -26,7 +26,7 @@ NAMES = (*CONDA_PYTHONS, "lowest")
 TESTS = (
     "tests/soak/harness/demo_steps.py",
     "tests/tidy/test_portability.py::test_this_python_has_the_portable_names",
-    "tests/unit/training/loading/test_batch_feed.py::test_any_number_of_loaders_gives_the_batches_of_one_process[2]",
+    "tests/unit/training/loading/test_batch_feed.py::test_any_number_of_loaders_gives_the_batches_of_one_process",
 )
 LIBRARY_TESTS = (  # what the demo does not reach on a CPU
     "tests/conformance/test_state_logs.py",

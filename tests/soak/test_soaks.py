@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.soak import environments
 from tests.soak.short_runs import SHORT_RUNS, module_and_arguments
 from tests.tiers.cost_table import ROOT
 
@@ -54,6 +55,13 @@ def test_a_part_is_importable(module):
 def test_the_makefile_names_programs_and_tests_that_exist():
     assert [name for name in re.findall(r"-m (tests\.[\w.]+)", MAKEFILE) if not find_spec(name)] == []
     assert [path for path in re.findall(r" (tests/[\w/.]+)", MAKEFILE) if not (ROOT / path).exists()] == []
+
+
+@pytest.mark.parametrize("node_id", environments.TESTS + environments.LIBRARY_TESTS)
+def test_the_environments_run_tests_that_exist(node_id):
+    """They name whole files or functions, because the id of a case changes with the parameters."""
+    path, _, function = node_id.partition("::")
+    assert (f"def {function}(" if function else "def test_") in (ROOT / path).read_text()
 
 
 def test_a_target_runs_the_tests_that_both_tiers_skip():
