@@ -14,7 +14,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -61,6 +61,10 @@ system-packages:  ## as root: installs Chromium, Slurm and network tools with ap
 	@sh tests/get_chromium.sh
 	@sh tests/get_slurm.sh
 
+soak-packages:  ## as root: installs what only some soaks need, with apt-get
+	@sh tests/get_network_tools.sh
+	@which bwrap tini wirefilter debootstrap >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends bubblewrap tini vde-switch vde-wirefilter debootstrap; } || echo "some soaks need bwrap, tini, wirefilter or debootstrap, which could not be installed"
+
 bench: $(VENV)/run.stamp  ## engine, shards, search, selfplay, training and the node with their bounds, as JSON
 	$(BIN)/python benchmarks/engine.py
 	$(BIN)/python benchmarks/shards.py
@@ -83,7 +87,7 @@ speedup: $(VENV)/run.stamp kernels  ## how much sooner 4 and 16 cores reach the 
 	$(BIN)/python -m benchmarks.speedup rate $(GROUPS)
 	$(BIN)/python -m benchmarks.speedup report $(GROUPS) --out $(OUT)/speedup/hex8_2p-speedup
 
-soak-short: $(VENV)/dev.stamp kernels tools  ## every soak program in its short mode, or those in SOAKS; some need root
+soak-short: $(VENV)/dev.stamp kernels tools $(if $(filter true,$(CI)),soak-packages)  ## every soak program in its short mode, or those in SOAKS; some need root
 	@sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m pytest -vv $(or $(SOAKS:%='tests/soak/short_runs.py::test_soak[%]'),tests/soak/short_runs.py)
 
@@ -159,8 +163,7 @@ settings-soak: $(VENV)/dev.stamp  ## five nodes with different local settings, 2
 	rm -rf $(OUT)/settings
 	$(BIN)/python -m tests.soak.settings_elections $(OUT)/settings
 
-hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small internet of their own; some hours
-	@sh tests/get_network_tools.sh
+hosts: $(VENV)/dev.stamp tools soak-packages  ## as root: nodes of all kinds on a small internet of their own; some hours
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/hosts
 	$(BIN)/python -m tests.soak.servers $(OUT)/hosts/servers
@@ -177,9 +180,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.ddp_faults $(OUT)/hosts/ddp
 	$(BIN)/python -m tests.killer cluster $(OUT)/hosts/killed --hosts --kills 100
 
-containers: $(VENV)/dev.stamp kernels tools  ## as root: the Compose and Kubernetes files in namespaces, with late names and new addresses
-	@sh tests/get_network_tools.sh
-	@{ command -v bwrap && command -v tini; } >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends bubblewrap tini; }
+containers: $(VENV)/dev.stamp kernels tools soak-packages  ## as root: the Compose and Kubernetes files in namespaces, with late names and new addresses
 	rm -rf $(OUT)/containers
 	$(BIN)/python -m tests.soak.containers $(OUT)/containers
 
@@ -188,9 +189,7 @@ ddp: $(VENV)/dev.stamp kernels  ## as root, on two idle cores: two nodes train t
 	rm -rf $(OUT)/ddp
 	$(BIN)/python -m tests.soak.ddp_nodes $(OUT)/ddp speed host
 
-night: $(VENV)/dev.stamp kernels  ## as root: an owner rents three real nodes over slow links, loses one, sleeps, and gets two champions
-	@sh tests/get_network_tools.sh
-	@command -v wirefilter >/dev/null || { apt-get -q update && apt-get install -q -y --no-install-recommends vde-switch vde-wirefilter; }
+night: $(VENV)/dev.stamp kernels soak-packages  ## as root: an owner rents three real nodes over slow links, loses one, sleeps, and gets two champions
 	rm -rf $(OUT)/night
 	$(BIN)/python -m tests.soak.rented_night $(OUT)/night
 
