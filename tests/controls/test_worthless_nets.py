@@ -11,11 +11,9 @@ from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.jobs.outcome_parser import parse_outcome
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.gate import ci_regression
-from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.evaluation.matches.significance import compare_players
-from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import spec as specs
 from ringrift_core.jobs.canary import run_canary_matches
@@ -26,7 +24,6 @@ from ringrift_core.jobs.training import run_training
 from ringrift_core.jobs.verification import verify_guest_gauntlet
 from ringrift_core.players.ladder import EXPERT_ELOS
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry import PresentState, PromotionPolicy
 from ringrift_core.registry.model_files import file_sha256
 from tests.contract.format_marks import find_unreadable
 from tests.support.builders import training_shards
@@ -68,18 +65,13 @@ def gauntlet_spec(folder, candidate, **more):
     )
 
 
-def is_promoted(folder, done):
-    result = read_gauntlet(folder / "gauntlets" / f"{done['result']}.json")
-    return PromotionPolicy().decide(result, PresentState(KEY, None, Game.RULES_DIGEST)).promoted
-
-
-def test_the_gate_promotes_the_bundled_net_and_its_games_pass_an_audit(tmp_path):
+def test_the_bundled_net_passes_a_gauntlet_and_its_games_pass_an_audit(tmp_path):
     net = tmp_path / f"{file_sha256(EXPERT)}.pth"
     net.symlink_to(EXPERT)
-    spec = gauntlet_spec(tmp_path, net)
+    spec = gauntlet_spec(tmp_path, net, sims=8)  # the next test promotes it with the default search
     done = run(run_gauntlet, spec)
     assert [row["opponent"] for row in done["rows"]] == ["random", "heuristic", "no_solver", "no_net"]
-    assert is_promoted(tmp_path, done)
+    assert done["verdict"] == "passed"
     blocks = ((2, 0, 25), (3, 0, 25))
     audit = specs.GauntletVerificationSpec(gauntlet=spec, result=done["result"], verdict="passed", blocks=blocks)
     report = run(verify_guest_gauntlet, audit)
