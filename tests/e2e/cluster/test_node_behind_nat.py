@@ -37,6 +37,7 @@ def games(cluster: ServerCluster) -> int:
 
 
 def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: ServerCluster):
+    assert "error" not in cluster.request("a", "POST", "/admin/nodes/l/pause", {})  # more games would only cost time
     cluster.until(lambda _found: "it still works through relays" in str(cluster.request("l").get("notes")))
     rows = cluster.request("a", path="/nodes")["nodes"]
     assert isinstance(rows, list)
