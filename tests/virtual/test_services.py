@@ -196,6 +196,16 @@ def test_three_nodes_vote_and_know_of_each_other(cluster):
     cluster.wait(lambda: cluster.request("a", path="/usage")["mean"]["samples"])
 
 
+@pytest.mark.parametrize(("settings", "per_minute"), [((), 4), ((COMPUTES,), 8)])
+def test_a_node_without_jobs_hears_the_leader_twice_as_often_while_others_work(cluster, settings, per_minute):
+    start(cluster, "a", *settings)
+    membership = start(cluster, "b").local.membership
+    time.sleep(20)
+    with mock.patch.object(membership, "record_leader_response", wraps=membership.record_leader_response) as hear:
+        time.sleep(60)
+    assert hear.call_count == pytest.approx(per_minute, abs=1)
+
+
 @exercises("SETTINGS_SYNC", "SETTINGS_CHECK", "ADMIN_TOKEN")
 def test_a_member_learns_the_admin_token_and_changes_settings_only_when_its_own_change(cluster):
     leader = start(cluster, "a", "seed=2", environment={"RINGRIFT_ADMIN_TOKEN": "admin-token-of-a-test"}).local

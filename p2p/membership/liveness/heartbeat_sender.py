@@ -4,7 +4,7 @@
     Service(name="HEARTBEAT", run=heartbeat.run)
 
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are idle, that is,
-while they have no jobs and gossip shows all nodes who is online.
+while no node has a job and gossip shows all nodes who is online.
 
 Older nodes refuse messages with job gauges. So a node requests gauges through a query parameter, which older leaders
 ignore, and sends its own only once the leader has confirmed that it reads them. EXTENDED_FIELDS are negotiated in the

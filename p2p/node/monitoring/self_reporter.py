@@ -80,10 +80,15 @@ class SelfReporter:
         return NodeReport.model_validate(fields)
 
     def can_skip_heartbeat(self) -> bool:
-        """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
+        """Whether no heartbeat is needed now: no node has a job, and gossip shows every member to everybody.
+
+        The jobs of other nodes count because their progress arrives with the leader's response.
+        """
+        if self._node.jobs.running or any(job.node for job in self._node.state.jobs.active.values()):
+            return False
         members = self._node.state.members
         observed = self._node.membership.gossip.member_observations()
-        return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
+        return len(observed.keys() & members.keys()) == len(members) - 1
 
     def wake_on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games, so that the leader can share out the remaining ones."""
