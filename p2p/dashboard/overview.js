@@ -17,6 +17,7 @@ const STEPS = ['Games', 'Training', 'Gauntlet', 'Champion'];
 const SHOWN = 3; // troubles; the others on request
 const CARDS_MAX = 3; // more games than this are shown as a grid
 const PLY_MS = 700; // of a game that is replayed
+const LIVE_POLL_MS = 1500; // keeps the overview below two requests a second
 
 /** The problems that the next step does not already state. A rollback is only in the headline of the advice. */
 function listOtherProblems(advice, summary) {
@@ -142,7 +143,7 @@ function SmallGame({ title, note, game, plies, place }) {
 /** A game that is being played somewhere; `otherwise` while there is none. */
 function LiveBoard({ otherwise = null }) {
   const row = useAnswer('games/live').data?.games[0];
-  const game = useGrowing(row ? `games/live/${row.id}` : null);
+  const game = useGrowing(row ? `games/live/${row.id}` : null, LIVE_POLL_MS);
   if (!game || !row) return otherwise; // the game of a row that is gone stays for a moment
   return html`<${SmallGame} title="Live game" note="${row.game} on ${row.node}" game=${game} plies=${game.plies.length}
     place="games/live/${row.id}" />`;

@@ -88,7 +88,7 @@ export function valuesAt(game, number) {
  * A game that goes on: only the new plies are asked for. null before the first answer, and without a path; undefined if
  * the game had ended by then.
  */
-export function useGrowing(path) {
+export function useGrowing(path, pauseMs = PAUSE_MS) {
   const [game, setGame] = useState(null);
   useEffect(() => {
     setGame(null);
@@ -112,7 +112,7 @@ export function useGrowing(path) {
           return; // it has ended; its last position stays
         }
       }
-      if (!isOver && !isKnown(known?.winner)) timer = setTimeout(step, PAUSE_MS);
+      if (!isOver && !isKnown(known?.winner)) timer = setTimeout(step, pauseMs);
     };
     step();
     return () => {
