@@ -85,12 +85,15 @@ def test_an_idle_process_is_ended_and_the_next_question_starts_another(tmp_path:
     ("what", "message"), [("die", "games in progress are lost"), ("hang", "hung and was restarted")]
 )
 def test_a_process_that_fails_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str, message: str):
-    monkeypatch.setattr(play_process, "HANG_S", 1.0)
-
     async def run() -> None:
         async with running(tmp_path) as play:
             waiting = [asyncio.ensure_future(play.request(it)) for it in (what, "games")]
-            for error in await asyncio.gather(*waiting, return_exceptions=True):
+            await asyncio.sleep(0)  # the requests begin with the real time limit
+            with monkeypatch.context() as impatient:
+                if what == "hang":
+                    impatient.setattr(play_process, "HANG_S", 0.1)
+                errors = await asyncio.gather(*waiting, return_exceptions=True)
+            for error in errors:
                 assert isinstance(error, StorageError)
                 assert message in str(error)
             assert (await play.request("games")).status == 200
