@@ -35,11 +35,20 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
             yield from statements(child)
 
 
+def parse_up_to_last_import(text: str) -> ast.Module:
+    """Parse a module as far as it has imports, which usually is a small part of it."""
+    end = text.find("\n\n", max(0, text.rfind("import ")))
+    try:
+        return ast.parse(text if end < 0 else text[:end])
+    except SyntaxError:  # the blank line is inside a string or a statement
+        return ast.parse(text)
+
+
 @cache
 def imports_of(path: Path) -> frozenset[str]:
     """Modules named by the import statements of a file, `from a import b` as a and a.b."""
     found = set()
-    for node in statements(ast.parse(path.read_text(encoding="utf-8"))):
+    for node in statements(parse_up_to_last_import(path.read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
             found |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:

@@ -8,6 +8,7 @@ from tests.tidy import PACKAGES, ROOT, sources
 
 VAGUE_NAMES = {"it", "found"}
 RELEASED_SIGNATURES = {"of", "record_search", "recover_as_new_cluster"}  # these have a released parameter `found`
+CHECKED_TYPES = {ast.Assign, ast.Call, ast.ClassDef, ast.Expr, ast.FunctionDef, ast.IfExp, ast.Name, ast.arg}
 
 
 def is_parallel_assignment(node):
@@ -32,11 +33,27 @@ def objection(node):
     return "assign one value per statement" if is_parallel_assignment(node) else ""
 
 
+def checked_nodes(text):
+    """The nodes of CHECKED_TYPES, parents first. Most nodes are constants or names that are read, and are left out."""
+    nodes = [ast.parse(text)]
+    for node in nodes:
+        kind = type(node)
+        if kind is ast.Constant or (kind is ast.Name and type(node.ctx) is ast.Load):
+            continue
+        if kind in CHECKED_TYPES:
+            yield node
+        for child in vars(node).values():
+            if type(child) is list:
+                nodes.extend(item for item in child if isinstance(item, ast.AST))
+            elif isinstance(child, ast.AST):
+                nodes.append(child)
+
+
 def objections(text):
     """With their line numbers. Names that may be stored or released are left out: fields, and a few parameters."""
     exempt = set()
     lines = []
-    for node in ast.walk(ast.parse(text)):
+    for node in checked_nodes(text):
         if isinstance(node, ast.ClassDef):
             exempt.update(member.target for member in node.body if isinstance(member, ast.AnnAssign))
         elif isinstance(node, ast.FunctionDef) and node.name in RELEASED_SIGNATURES:
@@ -59,6 +76,8 @@ def test_each_statement_does_one_thing_and_locals_say_what_they_hold():
         ("start() if idle else stop()", "action = start if idle else stop"),
         ("sign = 1 if won else 0 if drawn else -1", "sign = 1 if won else -1"),
         ("ids = [it.id for it in jobs]", "ids = [job.id for job in jobs]"),
+        ("def first(found): ...", "def of(found): ..."),
+        ("class Search:\n    found = 0", "class Search:\n    found: int = 0"),
     ],
 )
 def test_each_habit_is_noticed(bad, good):

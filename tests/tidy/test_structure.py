@@ -47,6 +47,14 @@ def test_imports_go_down_the_layers():
     assert uphill("managers.x", {"p2p.node"}) == ["managers.x imports p2p.node"]
 
 
+def test_imports_are_seen_wherever_they_are(tmp_path: Path):
+    late = "import a\n\ndef f():\n    from b import c\n\nx = 1\n"
+    for number, text in enumerate((late, late + "'''import d\n\n'''\n", "import a\nfrom b import (\n\nc)")):
+        path = tmp_path / f"{number}.py"
+        path.write_text(text)
+        assert imports_of(path) == {"a", "b", "b.c"}
+
+
 def test_no_files_import_each_other_in_a_cycle():
     """Also inside functions and for type checkers. A package may import its own files."""
     paths = {module_name(path): path for path in sources(*PACKAGES) if path.name != "__init__.py"}
@@ -91,6 +99,7 @@ CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispat
     "p2p.consensus.process.main_loop",
 }
 EVERYTHING = {"Exception", "BaseException"}
+MAY_CATCH_ALL = re.compile(r"Exception\b|except\s*:")
 
 
 def swallows(handler: ast.ExceptHandler) -> bool:
@@ -100,6 +109,9 @@ def swallows(handler: ast.ExceptHandler) -> bool:
 
 
 def handlers_of(text: str) -> list[ast.ExceptHandler]:
+    """The handlers of a module that may catch everything. Other modules are not parsed, which saves time."""
+    if not MAY_CATCH_ALL.search(text):
+        return []
     return [node for node in statements(ast.parse(text)) if isinstance(node, ast.ExceptHandler)]
 
 
@@ -111,7 +123,7 @@ def test_whatever_comes_is_caught_in_five_places_only():
     for clause in ("except Exception", "except (ValueError, BaseException) as error", "except"):
         assert [swallows(it) for it in handlers_of(f"try: f()\n{clause}: g()")] == [True]
     for clause in ("except ValueError: g()", "except Exception:\n g()\n raise"):
-        assert [swallows(it) for it in handlers_of(f"try: f()\n{clause}")] == [False]
+        assert [swallows(it) for it in handlers_of(f"try: f(Exception)\n{clause}")] == [False]
 
 
 def test_every_module_is_used():
