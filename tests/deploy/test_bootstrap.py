@@ -62,8 +62,6 @@ def main():
     with (home / "calls").open("a") as calls:
         print(*words, file=calls)
     if words[0] == "tokens":
-        if words[2] != "good-token":
-            return 1
         Path(words[4]).mkdir()
     elif (home / "again").exists():
         time.sleep(1000)
@@ -71,6 +69,8 @@ def main():
         (home / "again").touch()
         return 1
 """
+# An installed RingRift that refuses every token
+REFUSING_NODE = '#!/bin/sh\n[ "$1" = --version ] || { echo "$*" >> /workspace/calls; exit 1; }\n'
 STUCK_APT = "echo $1 >> /workspace/ringrift/compiler; sleep 1000"  # in place of compiler.sh
 
 
@@ -153,7 +153,17 @@ def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, sour
         container.start("198.51.100.7", 33526)
         wait_until(lambda: not market.computing(), container.log.read_text)
 
-    use(provider, tmp_path / "token", build_launch_spec("rr-1", "bad-token", source, lost_minutes=0), work)
+    def work_with_bad_token(container: Container, market: Market) -> None:
+        installed = container.volume / "ringrift/programs/bin/ringrift-p2p"  # saves the seconds of an installation
+        installed.parent.mkdir(parents=True)
+        installed.write_text(REFUSING_NODE)
+        installed.chmod(0o755)
+        work(container, market)
+        calls = (container.volume / "calls").read_text().splitlines()
+        assert set(calls) == {"tokens use bad-token --data-dir /workspace/ringrift/data.new"}
+
+    bad_token = build_launch_spec("rr-1", "bad-token", source, lost_minutes=0)
+    use(provider, tmp_path / "token", bad_token, work_with_bad_token)
     use(provider, tmp_path / "source", build_launch_spec("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)
     changed = build_launch_spec("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
     use(provider, tmp_path / "digest", changed, work)
