@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger_storage import read_ledger
@@ -25,6 +24,7 @@ from tests.clouds.market import Host
 from tests.clouds.provider_server import KEY
 from tests.e2e.programs.loopback_rental import PROGRAM, SETTINGS
 from tests.soak.rented_budget import ComputingMachines, SelfEndingHosts
+from tests.support.nodes.forked_serve import ForkedServeProcess
 from tests.support.system.waiting import DEADLINE_S, wait_until
 from tests.tidy import ROOT
 
@@ -118,7 +118,7 @@ def follow_guide(commands, cloud):
 def check_served_moves(arguments):
     command, *options = arguments
     assert command == "serve"
-    with ServeProcess(*options, "--workers", "1") as server:
+    with ForkedServeProcess(*options, "--workers", "1") as server:
         code, response = server.ask("/ai/move", WebGame(Game.start("hex8_2p")).build_request(9))
     assert code == 200
     assert response["move"]

@@ -17,6 +17,7 @@ import pytest
 
 from p2p.auth.expiry_warnings import DAY_S
 from p2p.membership.join.guest_tokens import redeem_join_token
+from tests.support.nodes.prepared_fork import build_fork_arguments
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.nodes.recorded_node import RecordedNode
 from tests.support.system.certificates import IssuedCertificate, mount_secret
@@ -40,8 +41,9 @@ def start(cluster, name, certificate):
     folder = cluster.folder
     cert, key = certificate.mount(folder / f"tls-{name}")
     tokens = (f"node.{kind}_token_file={folder / 'tokens' / kind}" for kind in OLD)
-    environment = {"SSL_CERT_FILE": str(folder / "ca" / "tls.crt")}
-    cluster.start(name, "abc", f"node.tls_cert={cert}", f"node.tls_key={key}", *tokens, environment=environment)
+    variables = {"SSL_CERT_FILE": str(folder / "ca" / "tls.crt")}
+    module = build_fork_arguments([sys.executable, *cluster.module], variables)
+    cluster.start(name, "abc", f"node.tls_cert={cert}", f"node.tls_key={key}", *tokens, module=module)
 
 
 def renew(cluster, name, certificate, *, sighup):
@@ -169,10 +171,10 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
         assert "then run: ringrift-p2p tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
 
 
-def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, monkeypatch):
+def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster):
     ca, folder = IssuedCertificate("ca"), cluster.folder
     cluster.trust = ssl.create_default_context(cadata=ca.pem)
-    monkeypatch.setenv("SSL_CERT_FILE", str(IssuedCertificate("previous ca").mount(folder / "ca")[0]))
+    variables = {"SSL_CERT_FILE": str(IssuedCertificate("previous ca").mount(folder / "ca")[0])}
     cert, key = IssuedCertificate("a", ca, days=3).mount(folder / "tls-a")
     mount_secret(folder, {"callers": f"site {OLD['admin']}", "cluster": OLD["cluster"]})
 
@@ -180,11 +182,12 @@ def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, m
         return str(cluster.request("a", path="/health").get("problems"))
 
     with RecordedNode({}, tls=IssuedCertificate("node", ca).mount(folder / "node")) as node:
-        cluster.processes["a"] = subprocess.Popen([
+        command = [
             sys.executable, "-c", "from p2p.cli.main import main; main()", "serve", "--port", str(cluster.ports["a"]),
             "--workers", "1", "--tls-cert", cert, "--tls-key", key, "--tokens", folder / "callers",
             "--follow", node.url, "--cluster-token-file", folder / "cluster",
-        ])  # fmt: skip
+        ]  # fmt: skip
+        cluster.processes["a"] = subprocess.Popen([sys.executable, *build_fork_arguments(command, variables)])
         cluster.until(lambda _: "TLS certificate expires" in problems() and "not trusted" in problems())
         before = process_ids(cluster)
         mount_secret(key.parent, {cert.name: cert.read_text(), key.name: ca.key_pem})

@@ -29,6 +29,7 @@ from ringrift_core.serving import schemas
 from tests.browser.chromium import chromium, program
 from tests.deploy.test_services import HARDENED, complaints
 from tests.property import SCALE
+from tests.support.nodes.forked_serve import ForkedServeProcess
 from tests.support.system.skips import NPM_TOOLS, skip_missing
 from tests.tidy import ROOT
 
@@ -54,7 +55,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def server(folder: Path) -> Iterator[ServeProcess]:
-    with ServeProcess("--workers", "1", "--follow", str(folder), "--allow-origin", "*") as running:
+    with ForkedServeProcess("--workers", "1", "--follow", str(folder), "--allow-origin", "*") as running:
         yield running
 
 
@@ -215,7 +216,7 @@ def test_tokens_limits_and_an_end_that_answers_the_open_request(tmp_path: Path):
     tokens, other = tmp_path / "tokens", {"Authorization": f"Bearer other-{TOKEN}"}
     tokens.touch(0o600)
     tokens.write_text(f"site {TOKEN}\n")
-    with ServeProcess("--workers", "1", "--tokens", str(tokens), "--max-open", "1") as server:
+    with ForkedServeProcess("--workers", "1", "--tokens", str(tokens), "--max-open", "1") as server:
         shown = ({}, other, {**KNOWN, "Origin": "https://example.org"}, KNOWN)
         assert [server.ask("/move", MOVE, it)[0] for it in shown] == [401, 401, 403, 200]
         tokens.write_text(f"site {TOKEN}\nbot other-{TOKEN}\n")

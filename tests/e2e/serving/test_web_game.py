@@ -22,6 +22,7 @@ from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
 from ringrift_core.storage import write_atomic
 from tests.conformance.web_game import RECORDS, accepted_keys, expects_null, move_key
 from tests.support.builders.champion_ratings import bundled_result
+from tests.support.nodes.forked_serve import ForkedServeProcess
 from tests.support.system.waiting import DEADLINE_S
 
 NET = expert_net_path(ConfigKey("hex8", 2))
@@ -39,7 +40,7 @@ def server(folder: Path) -> Iterator[ServeProcess]:
     (folder / "tokens").touch(0o600)
     (folder / "tokens").write_text("bot a-token-of-a-test-0001\n")
     access = "--tokens", str(folder / "tokens"), "--allow-network", "127.0.0.1"
-    with ServeProcess("--workers", "1", "--max-think-ms", "100", "--follow", str(folder), *access) as running:
+    with ForkedServeProcess("--workers", "1", "--max-think-ms", "100", "--follow", str(folder), *access) as running:
         yield running
 
 
