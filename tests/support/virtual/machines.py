@@ -9,6 +9,7 @@ import sqlite3
 import subprocess
 import time
 from collections import defaultdict
+from concurrent.futures import Executor, Future
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
@@ -57,6 +58,21 @@ class InlineStateManager(state_manager.StateManager):
         call = state_manager._StoreCall(loop, loop.create_future(), action, read)
         self._execute_batch([call])
         return await call.future
+
+
+class InlineExecutor(Executor):
+    """In place of a pool that is used without the event loop: the virtual clock would not wait for its thread."""
+
+    def __init__(self, *_, **__):
+        pass
+
+    def submit(self, work, /, *arguments, **options):
+        future = Future()
+        try:
+            future.set_result(work(*arguments, **options))
+        except Exception as error:  # noqa: BLE001 - passed to the caller
+            future.set_exception(error)
+        return future
 
 
 class RaftPopen:
@@ -116,6 +132,7 @@ def install_machines(patch, scheduler):
     rebind(patch, replacements)
     patch.setattr(socket.socket, "__init__", open_owned_socket)
     patch.setattr("p2p.node.orchestrator.StateManager", InlineStateManager)
+    patch.setattr("managers.files.shard_table.ThreadPoolExecutor", InlineExecutor)
     patch.setattr("p2p.transport.server.local_proxy._find_running_proxies", lambda *_: ())
     patch.setattr(CpuUtilizationMeter, "busy_percent", lambda _: 50.0)
     patch.setattr(GpuProbe, "look", lambda _: machines[current_name()].gpus)
