@@ -110,7 +110,9 @@ def test_random_weights_are_rated_far_below_the_bundled_net(tmp_path, nets):
     assert rating["fails_no_net_baseline"]
 
 
-def test_a_run_that_learns_nothing_gains_no_elo(tmp_path, nets):
+def test_a_run_that_learns_nothing_gains_no_elo(tmp_path, nets, monkeypatch):
+    # The test of a node has the bundled net play the other ablation, whose games are slow.
+    monkeypatch.setattr("ringrift_core.evaluation.gate.gauntlet.ablation_roles", lambda _: [OpponentRole.NO_SOLVER])
     rating = rate(tmp_path, nets["unchanged expert"])
     assert abs(rating["elo"] - EXPERT_ELOS[GAME]) < 1.5 * rating["margin"]
     assert not rating["fails_no_net_baseline"]
