@@ -38,7 +38,9 @@ MICRO = ("training.size=micro", "training.batch_size=256")
 def trusted_cluster(folder, settings, names="abc", module=None):
     """Starts `a`, which gets the run; `b` is left to the caller, and `c` only votes."""
     with servers(folder, dict.fromkeys(names, "public")) as cluster:
-        cluster.module = module or cluster.module
+        if module is not None:
+            cluster.module = module
+            cluster.joins_hosts = True
         cluster.settings = (*cluster.settings, *RUN, f"training.trusted_network={ddp_checks.TRUSTED}", *settings)
         for name in names:
             ddp_checks.add_untrusted_interface(cluster.net, name)

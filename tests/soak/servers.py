@@ -26,6 +26,7 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from p2p.transport.socket_path import read_socket_record
 from ringrift_core.registry.model_files import file_sha256
+from tests.e2e.programs.in_namespaces import python_in_namespaces
 from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
 from tests.support.system.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
@@ -53,6 +54,7 @@ class ServerCluster(ProcessCluster):
         """
         super().__init__(folder, "".join(kinds), (*SETTINGS[:2], "jobs.stop_seconds=1"))
         self.net = net
+        self.joins_hosts = False  # True: a node starts here, where it can be a fork, and then moves to its host
         hosts(net, "up", *(["--nameless"] if nameless else []), *(f"{name}/{kind}" for name, kind in kinds.items()))
         self.ports = {name: int(kind.partition("=")[2] or PORT) for name, kind in kinds.items()}  # seen from outside
         self.outside = {name: f"198.51.100.{number}" for number, name in enumerate(kinds, 11)}
@@ -70,7 +72,9 @@ class ServerCluster(ProcessCluster):
     ) -> None:
         """A life of a node; `peers` are not said one by one: each is told the whole list."""
         assert not peers
-        words = [str(HOSTS), "exec", name, sys.executable, *(module or self.module), "--host", "0.0.0.0"]
+        on_host = [str(HOSTS), "exec", name]
+        python = python_in_namespaces(on_host) if self.joins_hosts else [*on_host, sys.executable]
+        words = [*python, *(module or self.module), "--host", "0.0.0.0"]
         words += ["--data-dir", str(self.folder / name)]
         words += ["--peers", ",".join(self.addresses)] if self.addresses else []
         settings = {setting.partition("=")[0]: setting for setting in (*self.settings, *own)}
