@@ -8,7 +8,14 @@ from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.illegal_plies import explain_illegal_ply
-from ringrift_core.game.notation import Ids, Position, format_ply, iter_legal_plies, parse_simple_action_id
+from ringrift_core.game.notation import (
+    Ids,
+    Position,
+    format_ply,
+    index_legal_plies,
+    iter_legal_plies,
+    parse_simple_action_id,
+)
 from ringrift_core.game.record_reader import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit, single_game
@@ -252,7 +259,7 @@ class Game:
     def legal(self) -> dict[str, Ids]:
         """Return the ids of every legal ply by its text. An unfinished ply limits them to its completions."""
         if not self._pending_ids:
-            return {format_ply(self._position, ids): ids for ids in iter_legal_plies(self._position)}
+            return index_legal_plies(self._position)
         ply_start = self._position_before_ply()
         pending = self._pending_ids
         return {

@@ -5,8 +5,9 @@ follows from its ids and the state before it.
 """
 
 import re
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from functools import lru_cache
+from functools import cache, lru_cache
 
 import numpy as np
 import numpy.typing as npt
@@ -20,6 +21,7 @@ from ringrift_core.game.state_vector import StateVector, scratch_length
 Ids = tuple[int, ...]
 Uint16Array = npt.NDArray[np.uint16]
 
+SPECIALS = tuple(SkipSwapOrNoAction)  # in the order of their ids
 SPECIAL_TEXT = {
     SkipSwapOrNoAction.SKIP_PLACEMENT: "SP",
     SkipSwapOrNoAction.SKIP_CAPTURE: "SC",
@@ -29,7 +31,7 @@ SPECIAL_TEXT = {
 }
 NO_ACTION_TEXT = {at.PLACEMENT: "NP", at.MOVEMENT: "NM", at.LINES: "NL", at.TERRITORY_PHASE: "NT"}
 SPECIAL_NUMBERS = {
-    **{text: list(SkipSwapOrNoAction).index(special) for special, text in SPECIAL_TEXT.items()},
+    **{text: SPECIALS.index(special) for special, text in SPECIAL_TEXT.items()},
     **dict.fromkeys(NO_ACTION_TEXT.values(), at.NO_ACTION),
 }
 ID_CACHE_SIZE = 1 << 15  # ply texts whose ids are cached
@@ -105,7 +107,23 @@ class Position:
 
 def iter_legal_plies(position: Position) -> Iterator[Ids]:
     """Yield the decisions of every legal ply. For an unfinished ply, yield each way to complete it."""
-    for action_id in position.legal_decisions():
+    return _iter_plies_from(position, position.legal_decisions())
+
+
+def index_legal_plies(position: Position) -> dict[str, Ids]:
+    """Return the decisions of every legal ply by its text, in a position without an unfinished ply."""
+    decisions = position.legal_decisions()
+    # Most plies are placements. They have the lowest ids, and their texts do not depend on the position.
+    placements = _list_placements(position.board)
+    placement_count = bisect_left(decisions, len(placements))
+    plies = dict([placements[action_id] for action_id in decisions[:placement_count]])
+    for ids in _iter_plies_from(position, decisions[placement_count:]):
+        plies[format_ply(position, ids)] = ids
+    return plies
+
+
+def _iter_plies_from(position: Position, first_decisions: list[int]) -> Iterator[Ids]:
+    for action_id in first_decisions:
         if not position.leaves_ply_unfinished(action_id):
             yield (action_id,)
             continue
@@ -141,9 +159,16 @@ def _format_cells(position: Position, cells: list[int]) -> str:
     return " ".join(position.board.cell_text[cell] for cell in cells)
 
 
+@cache
+def _list_placements(board: Board) -> list[tuple[str, Ids]]:
+    """The text and the decisions of every placement, in the order of their ids."""
+    texts = [f"P {cell} {rings}" for cell in board.cell_text for rings in range(1, at.PLACE_MAX + 1)]
+    return [(text, (action_id,)) for action_id, text in enumerate(texts)]
+
+
 def _format_placement(position: Position, action_id: int) -> str:
-    cell, extra_rings = divmod(action_id, at.PLACE_MAX)
-    return f"P {position.board.cell_text[cell]} {extra_rings + 1}"
+    text, _ = _list_placements(position.board)[action_id]
+    return text
 
 
 def _format_move_or_capture(position: Position, action_id: int) -> str:
@@ -182,7 +207,7 @@ def _format_region(position: Position, action_id: int) -> str:
 
 
 def _format_skip_or_swap(position: Position, action_id: int) -> str:
-    special = list(SkipSwapOrNoAction)[position.board.decode(action_id).number]
+    special = SPECIALS[action_id - position.board.actions.first[ActionKind.SPECIAL]]
     if special is SkipSwapOrNoAction.NO_ACTION:
         return NO_ACTION_TEXT[position.fields[at.PHASE]]
     return SPECIAL_TEXT[special]

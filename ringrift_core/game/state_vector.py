@@ -81,7 +81,7 @@ def initial_state(board: Board, variant: GameVariant) -> StateVector:
 
 def seat_values(vector: StateVector, block: int) -> list[int]:
     """Values of a per-seat block, such as at.HAND, seat 1 first."""
-    values: list[int] = vector[block + 1 : block + 1 + vector[at.SEATS]].tolist()
+    values: list[int] = vector[block + 1 : block + 1 + int(vector[at.SEATS])].tolist()
     return values
 
 
@@ -93,20 +93,29 @@ def cell_codes(board: Board, vector: StateVector) -> list[int]:
 
 def rings_at(board: Board, vector: StateVector, cell: int) -> str:
     """Return the rings on a cell as owner digits, bottom to top, or "" if it has no stack."""
-    cell_count = board.cell_count
-    base = at.CODE + 1
-    if vector[base + cell_count + cell] == 0:  # the height
-        return ""
+    return _read_stacks(board, vector, [cell])[0]
 
-    # Follow the linked list from the top ring down. The pool holds each ring's owner, then the ring below each.
-    pool = base + CELL_FIELDS * cell_count
-    pool_size = int(vector[at.SEATS]) * board.shape.rings_per_player
-    digits = []
-    ring = int(vector[base + 3 * cell_count + cell])  # the top ring
-    while ring != at.NONE:
-        digits.append(str(vector[pool + ring]))
-        ring = int(vector[pool + pool_size + ring])
-    return "".join(reversed(digits))
+
+def _read_stacks(board: Board, vector: StateVector, cells: list[int]) -> list[str]:
+    """Return the rings on each of several cells, as `rings_at` does."""
+    fields = vector.data  # its items are Python ints, which are much faster to read than numpy's
+    cell_count = board.cell_count
+    heights = at.CODE + 1 + cell_count
+    top_rings = at.CODE + 1 + 3 * cell_count
+    # The pool holds each ring's owner, then the ring below each.
+    owners = at.CODE + 1 + CELL_FIELDS * cell_count
+    rings_below = owners + fields[at.SEATS] * board.shape.rings_per_player
+
+    stacks = []
+    for cell in cells:
+        # Follow the linked list from the top ring down.
+        digits = ""
+        ring = fields[top_rings + cell] if fields[heights + cell] else at.NONE
+        while ring != at.NONE:
+            digits = f"{fields[owners + ring]}{digits}"
+            ring = fields[rings_below + ring]
+        stacks.append(digits)
+    return stacks
 
 
 def count_cap_rings(rings: str) -> int:
@@ -116,7 +125,7 @@ def count_cap_rings(rings: str) -> int:
 
 def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
     """Convert a state to the JSON of game records. Player `p`, phase `f` and flags that are off are left out."""
-    stacks = {}
+    stack_cells = []
     markers = {}
     collapsed = {}
     for cell, code in enumerate(cell_codes(board, vector)):
@@ -125,12 +134,13 @@ def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
         if code <= at.MARKER_LAST:
             markers[board.cell_text[cell]] = code
         elif code <= at.STACK_LAST:
-            stacks[board.cell_text[cell]] = rings_at(board, vector, cell)
+            stack_cells.append(cell)
         else:
             collapsed[board.cell_text[cell]] = code - at.COLLAPSED
 
+    stacks = zip(stack_cells, _read_stacks(board, vector, stack_cells), strict=True)
     state: dict[str, Any] = {
-        "s": stacks,
+        "s": {board.cell_text[cell]: rings for cell, rings in stacks},
         "m": markers,
         "c": collapsed,
         "h": seat_values(vector, at.HAND),
