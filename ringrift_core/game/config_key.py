@@ -24,8 +24,8 @@ class ConfigKey:
     @staticmethod
     def parse(text: str) -> "ConfigKey":
         """Parse a key such as hex8_2p. Raises a RulesError that lists the valid keys for any other text."""
-        for key in CONFIG_KEYS:
-            if text == str(key):
+        for name, key in _NAMED_KEYS:
+            if text == name:
                 return key
         raise RulesError(f"unknown game {text!r}; choose one of {', '.join(map(str, CONFIG_KEYS))}")
 
@@ -39,3 +39,4 @@ class ConfigKey:
 
 
 CONFIG_KEYS = tuple(ConfigKey(board, players) for board in BOARD_TYPES for players in PLAYER_COUNTS)
+_NAMED_KEYS = tuple((str(key), key) for key in CONFIG_KEYS)  # every record of the state parses its key

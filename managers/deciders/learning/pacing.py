@@ -308,7 +308,7 @@ def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[s
     for job in reversed(state.jobs.finished.values()):
         if job.task.kind == "helper":
             runs_with_helpers.add(job.task.run)
-        elif isinstance(job.task, TrainingTask) and job.status is JobStatus.SUCCEEDED and job.game in runs:
+        elif job.task.kind == "training" and job.status is JobStatus.SUCCEEDED and job.game in runs:
             runs[job.game].append((job, job.task))
             if all(len(history) > RUN_S / NET_S for history in runs.values()):
                 break

@@ -4,6 +4,8 @@ Selfplay spreads over any number of nodes, but each run waits for the one before
 it must neither be short of cores nor wait behind a match.
 """
 
+from collections.abc import Iterator
+
 from managers.deciders.audit.trust import TrustPolicy
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import Member
@@ -64,5 +66,5 @@ def find_dedicated_trainers(state: ClusterState, settings: Settings) -> set[str]
     return trainers
 
 
-def _working_members(state: ClusterState) -> list[Member]:
-    return [member for member in state.members.values() if member.is_real and not member.draining]
+def _working_members(state: ClusterState) -> Iterator[Member]:
+    return (member for member in state.members.values() if member.is_real and not member.draining)

@@ -85,7 +85,8 @@ class NodeSelector:
         # Count the games of parts first, because they must not add to the speed of their gauntlet's node.
         latest_jobs = list(islice(reversed(state.jobs.finished.values()), LATEST_JOBS))
         for job in latest_jobs:
-            if isinstance(job.task, tasks.GauntletPartTask) and isinstance(job.outcome, tasks.GauntletPartOutcome):
+            # Comparing the kind is several times as fast as `isinstance` with a pydantic class.
+            if job.task.kind == "part" and isinstance(job.outcome, tasks.GauntletPartOutcome):
                 gauntlet = job.task.gauntlet
                 self._helped[gauntlet] = self._helped.get(gauntlet, 0) + job.outcome.games
         for job in latest_jobs:
@@ -225,7 +226,9 @@ class NodeSelector:
     def _record_finished_job(self, job: Job) -> None:
         if job.node is None:
             return
-        outcomes = self._records.setdefault(job.node, JobOutcomeCounts())
+        if job.node not in self._records:
+            self._records[job.node] = JobOutcomeCounts()
+        outcomes = self._records[job.node]
         if job.status is JobStatus.SUCCEEDED:
             outcomes.done += 1
         elif job.status in BLAMED:

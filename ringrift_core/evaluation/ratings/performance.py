@@ -113,8 +113,12 @@ def _likeliest_elo(scores: Sequence[Score]) -> float:
     # Count at least half a win and half a loss, which keeps the result finite.
     wins = min(max(sum(score.wins for score in scores), 0.5), games - 0.5)
 
+    # The root search calls `surplus` many times, so the properties are read only once.
+    matches = [(score.games, score.opponent.elo, score.players) for score in scores]
+
     def surplus(elo: float) -> float:
-        return sum(score.games * score.expected_share(elo) for score in scores) - wins
+        expected_wins = [count * elo_to_win_rate(elo - other_elo, players) for count, other_elo, players in matches]
+        return sum(expected_wins) - wins
 
     elos = [score.opponent.elo for score in scores]
     return float(brentq(surplus, min(elos) - SEARCH_RANGE_ELO, max(elos) + SEARCH_RANGE_ELO))
