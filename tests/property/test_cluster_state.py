@@ -117,8 +117,11 @@ class Commands(RuleBasedStateMachine):
         assert (result.accepted, result.seq, result.job) == self.plain.ask(command)
         assert view_of(self.state) == view_of_plain(self.plain)
         if result.accepted:
-            check_round_trip(self.state)
+            self.check_snapshot()
         return result.job
+
+    def check_snapshot(self) -> None:
+        check_round_trip(self.state)
 
     def ask(self, body: asked.CommandPayload, skip: int = 1, epoch: int | None = None) -> str | None:
         """The next command of some client."""
@@ -139,9 +142,12 @@ class Commands(RuleBasedStateMachine):
 
     @initialize(seed=seeds)
     def begin(self, seed: int) -> None:
-        """Usually a cluster, two members, a third one that wants a name of theirs, and champions or none."""
+        """Usually a cluster, two members, a third one that wants a name of theirs, and champions or none.
+
+        A second founding and a shared run are rare among the later steps, so many logs have them here.
+        """
         dice = self.roll(seed)
-        if dice.often():
+        for _ in range(dice.one((0, 1, 2, 2))):
             self.ask(asked.InitClusterId(cluster_id=dice.one(CLUSTERS)))
         for node in ("n1", "n2", "n1"):
             self.ask(asked.Join(node=node, session=self.session(node) + 1, cores=4, public_key=dice.one(KEYS)))
@@ -152,6 +158,7 @@ class Commands(RuleBasedStateMachine):
         self.storm(seed, 15)
         if dice.one((True, False)):
             self.finalize()
+            self.share_run(seed)
         self.storm(seed, 15)
 
     @rule()
@@ -596,8 +603,18 @@ BUGS: dict[str, tuple[Callable[..., Any], str, str]] = {
 }
 
 
+class StepChecksOnly(Commands):
+    """The same commands without snapshots and replays, which take half the time and which no planted bug needs."""
+
+    def check_snapshot(self) -> None:
+        pass
+
+    def teardown(self) -> None:
+        pass
+
+
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch):
     plant(monkeypatch, *BUGS[bug])
     with pytest.raises(AssertionError):
-        run_state_machine_as_test(Commands, settings=HUNT)
+        run_state_machine_as_test(StepChecksOnly, settings=HUNT)

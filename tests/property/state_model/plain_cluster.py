@@ -5,6 +5,8 @@ entries came; texts for people are left out.
 """
 
 import json
+import pickle
+from functools import lru_cache
 from typing import Any
 
 from managers.state import commands as asked
@@ -58,7 +60,7 @@ class PlainCluster(PlainExperiments):
             return answer
         if command.sequence < last:
             return False, self.seq, None
-        before = json.dumps({name: value for name, value in self.__dict__.items() if name != "responses"})
+        before = pickle.dumps({name: value for name, value in self.__dict__.items() if name != "responses"})
         self.seq += 1
         self.now = max(self.now, command.at)
         try:
@@ -68,7 +70,7 @@ class PlainCluster(PlainExperiments):
             self.cancel_orphans()
             answer = True, self.seq, queued
         except RefusedError:
-            self.__dict__.update(json.loads(before))
+            self.__dict__.update(pickle.loads(before))
             answer = False, self.seq, None
         self.responses.pop(command.client, None)
         self.responses[command.client] = (command.sequence, answer)
@@ -149,9 +151,12 @@ class PlainCluster(PlainExperiments):
         job = self.held(body.job, body.fence)
         require(job["status"] == "leased")
         job.update(status="running", started_at=self.now)
+        if self.schema >= 3 and job["task"]["kind"] in {"gauntlet", "rating"}:
+            job["journal_node"] = job["node"]
 
     def end(self, job: Plain, status: str) -> None:
         job.update(status=status, ended_at=self.now)
+        job.pop("journal_node", None)
         task, outcome = job["task"], job["outcome"]
         learner = self.learners[game_in(task)]
         tally(learner, f"training.{status}" if task["kind"] == "training" else None)
@@ -581,14 +586,23 @@ def forget(table: dict[str, Any], most: int) -> None:
 
 def plain(record: Any) -> Plain:
     """A record as dicts and lists, without the texts for people and without seeds."""
-    found: Plain = bare(record.model_dump(mode="json"))
-    return found
+    return json.loads(record.model_dump_json(), object_hook=bare)
 
 
-def bare(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {name: bare(item) for name, item in value.items() if name not in WITHOUT}
-    return [bare(item) for item in value] if isinstance(value, list) else value
+def bare(fields: Plain) -> Plain:
+    for name in WITHOUT:
+        fields.pop(name, None)
+    return fields
+
+
+def shown(record: Any) -> Plain:
+    """The same as `plain`, but shared and not to be changed. A command leaves most records as they are."""
+    return parse_shared(record.model_dump_json())
+
+
+@lru_cache(64)
+def parse_shared(dump: str) -> Plain:
+    return json.loads(dump, object_hook=bare)
 
 
 def view_of_plain(cluster: PlainCluster) -> Plain:
@@ -612,10 +626,10 @@ def view_of(state: ClusterState) -> Plain:
     """The same of the real state."""
     learners = {}
     for game in GAMES:
-        learner = plain(state.learner(game))
+        learner = dict(shown(state.learner(game)))
         learner.pop("history", None)  # no command depends on it; see learning/test_training_curves.py
         learners[game] = {**learner, "nets": list(learner["nets"].items()), "blocked": list(learner["blocked"])}
-    jobs, answered = plain(state.jobs), state.answered.items()
+    jobs, answered = shown(state.jobs), state.answered.items()
     return {
         "seq": state.seq, "now": state.now, "halt": state.halt and plain(state.halt), "learners": learners,
         "cluster": state.cluster_id, "experiments": view_experiments(state),
@@ -623,7 +637,7 @@ def view_of(state: ClusterState) -> Plain:
         "active": list(jobs["active"].items()), "finished": list(jobs["finished"].items()),
         "tokens": {name: plain(token) for name, token in (state.invitations | state.view_tokens).items()},
         "former": state.former_members, "admin_token": state.admin_token and plain(state.admin_token),
-        "members": {name: plain(it) for name, it in state.members.items()},
-        "roles": {name: plain(it) for name, it in state.roles.items()}, "voters": list(state.voters),
+        "members": {name: shown(it) for name, it in state.members.items()},
+        "roles": {name: shown(it) for name, it in state.roles.items()}, "voters": list(state.voters),
         "answers": [(it, at.sequence, at.result.accepted, at.result.seq, at.result.job) for it, at in answered],
     }  # fmt: skip
