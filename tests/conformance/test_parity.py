@@ -13,9 +13,11 @@ from typing import Any
 
 import pytest
 
+from ringrift_core.commands.verify import traces
 from ringrift_core.commands.verify.traces import RAW, verify_file, verify_game, verify_traces
 from ringrift_core.commands.verify.vectors import verify_vectors
 from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.game import Game
 from ringrift_core.game.record_reader import read_records
 
 PARITY = Path(__file__).parent / "parity"
@@ -23,8 +25,22 @@ ROOT = Path(__file__).parents[2]
 FILES = sorted(path for path in PARITY.glob("*.jsonl.gz") if RAW not in path.name)
 
 
+class CheckedGame(Game):
+    """Also checks that no two plies share their ids, and that each decision is legal when it is played."""
+
+    def legal(self):
+        plies = super().legal()
+        assert len(set(plies.values())) == len(plies)
+        return plies
+
+    def decide_legal(self, action_id):
+        assert action_id in self.legal_decisions()
+        super().decide_legal(action_id)
+
+
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name.removesuffix(".jsonl.gz"))
-def test_every_recorded_ply_is_played_like_the_reference(path: Path):
+def test_every_recorded_ply_is_played_like_the_reference(path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(traces, "Game", CheckedGame)
     tally, first = verify_file(path)
     assert first == ""
     assert tally.games >= 4

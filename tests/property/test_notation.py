@@ -1,19 +1,9 @@
-"""Plies and id sequences: a bijection on the legal lists of recorded games and of random play."""
-
-from itertools import islice
-from pathlib import Path
+"""Plies and id sequences: a bijection on the legal lists of random play. test_parity.py checks the recorded games."""
 
 import pytest
 
-from ringrift_core.game import Game
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
-from ringrift_core.game.record_reader import read_records
-from tests.property import SCALE
 from tests.property.programs.random_games import KEYS, random_game
-
-PARITY = Path(__file__).parents[1] / "conformance" / "parity"
-FILES = sorted(path for path in PARITY.glob("*.jsonl.gz") if "-raw" not in path.name)
-EVERY = 3 if SCALE == 1 else 1  # of the recorded games one in so many is played
 
 
 def check_bijection(position: Position) -> None:
@@ -32,21 +22,6 @@ def check_bijection(position: Position) -> None:
                 assert action_id in step.legal_decisions()
                 assert step.leaves_ply_unfinished(action_id) == (number < len(ids))
                 step.apply(action_id)
-
-
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.name.removesuffix(".jsonl.gz"))
-def test_ply_and_ids_are_a_bijection_on_recorded_lists(path):
-    """That the texts are the recorded ones is tested in conformance; here, that no two share ids and back."""
-    lists = 0
-    for _, record in islice(read_records(path), None, None, EVERY):
-        game = Game.from_json(record, plies=0)
-        for ply in record["plies"]:
-            legal = game.legal()
-            assert len(set(legal.values())) == len(legal) == len(ply["l"])
-            for action_id in legal[ply["l"][ply["i"]]]:
-                game.decide(action_id)
-            lists += 1
-    assert lists > 500
 
 
 @pytest.mark.parametrize("key", KEYS)

@@ -28,8 +28,7 @@ def sample_positions(key, games, last):
 
 def search_exhaustively(batch):
     seat, turn = batch.mover[0], batch.states[0, at.TURN]
-    while len(batch.legal().ids) <= POSITIONS_MAX:
-        legal = batch.legal()
+    while len((legal := batch.legal()).ids) <= POSITIONS_MAX:
         batch = batch.copy(np.repeat(np.arange(len(batch)), np.diff(legal.offsets)))
         batch.apply(legal.ids.astype(np.int64))
         if (batch.winner == seat).any():

@@ -9,6 +9,7 @@ Section numbers are those of RULES.md, Rxxx those of the canonical specification
 """
 
 from collections.abc import Iterable, Iterator
+from functools import cache, lru_cache
 from typing import Any
 
 Cell = tuple[int, int]
@@ -26,16 +27,47 @@ SQUARE_AXES = ((1, 0), (0, 1), (1, 1), (1, -1))
 HEX_AXES = ((1, 0), (1, -1), (0, -1))
 
 
-def board_cells(board_type: str) -> set[Cell]:
+@cache
+def board_cells(board_type: str) -> frozenset[Cell]:
     """All cells of a board (section 1, R001-R003)."""
     if board_type in SQUARE_SIDE:
         side = range(SQUARE_SIDE[board_type])
-        return {(x, y) for x in side for y in side}
+        return frozenset((x, y) for x in side for y in side)
     radius = HEX_RADIUS[board_type]
     span = range(-radius, radius + 1)
-    return {(x, y) for x in span for y in span if abs(-x - y) <= radius}
+    return frozenset((x, y) for x in span for y in span if abs(-x - y) <= radius)
 
 
+@cache
+def board_ray(board_type: str, start: Cell, step: Cell) -> tuple[Cell, ...]:
+    """The cells from `start` (excluded) to the edge."""
+    cells = board_cells(board_type)
+    ray = []
+    x, y = start[0] + step[0], start[1] + step[1]
+    while (x, y) in cells:
+        ray.append((x, y))
+        x, y = x + step[0], y + step[1]
+    return tuple(ray)
+
+
+@lru_cache(64)
+def components(ground: frozenset[Cell], steps: tuple[Cell, ...]) -> tuple[frozenset[Cell], ...]:
+    """`ground` split into the parts that these steps connect."""
+    parts: list[frozenset[Cell]] = []
+    left = set(ground)
+    while left:
+        part = [left.pop()]
+        for x, y in part:  # it grows on the way
+            for dx, dy in steps:
+                cell = (x + dx, y + dy)
+                if cell in left:
+                    left.remove(cell)
+                    part.append(cell)
+        parts.append(frozenset(part))
+    return tuple(parts)
+
+
+@cache
 def cell_text(cell: Cell) -> str:
     """A cell as the recordings write it."""
     return f"{cell[0]},{cell[1]}"
@@ -79,12 +111,9 @@ class PlainBoard:
         self.hand = dict(zip(self.seats, start["h"], strict=True))
         self.eliminated = dict(zip(self.seats, start["e"], strict=True))
 
-    def ray(self, start: Cell, step: Cell) -> Iterator[Cell]:
+    def ray(self, start: Cell, step: Cell) -> tuple[Cell, ...]:
         """The cells from `start` (excluded) to the edge."""
-        x, y = start[0] + step[0], start[1] + step[1]
-        while (x, y) in self.cells:
-            yield x, y
-            x, y = x + step[0], y + step[1]
+        return board_ray(self.board_type, start, step)
 
     def around(self, cell: Cell, steps: Iterable[Cell]) -> Iterator[Cell]:
         """The cells of the board one step away."""
@@ -104,16 +133,16 @@ class PlainBoard:
         return [cell for cell, rings in self.stacks.items() if rings[-1] == seat]
 
     def rings_on_board(self, seat: str) -> int:
-        return sum(rings.count(seat) for rings in self.stacks.values())
+        return "".join(self.stacks.values()).count(seat)
 
     def owns_ring(self, seat: str) -> bool:
         return self.hand[seat] > 0 or self.rings_on_board(seat) > 0
 
     def territory(self, seat: str) -> int:
-        return sum(owner == seat for owner in self.collapsed.values())
+        return list(self.collapsed.values()).count(seat)
 
     def marker_count(self, seat: str) -> int:
-        return sum(owner == seat for owner in self.markers.values())
+        return list(self.markers.values()).count(seat)
 
     def landings(self, stacks: Stacks, start: Cell) -> Iterator[Cell]:
         """Where the stack on `start` can move without capturing (section 4, R090-R092)."""
@@ -140,7 +169,7 @@ class PlainBoard:
 
     def mobile(self, stacks: Stacks, start: Cell) -> bool:
         """Whether the stack on `start` has any move or capture."""
-        return any(True for _ in self.landings(stacks, start)) or any(True for _ in self.captures(stacks, start))
+        return any(self.landings(stacks, start)) or any(self.captures(stacks, start))  # a pair is always true
 
     def can_place(self, seat: str, cell: Cell, count: int) -> bool:
         """Whether `seat` may put `count` rings on `cell` (section 3, R080-R082)."""
@@ -191,31 +220,16 @@ class PlainBoard:
         runs = [self.run(mine, landing, axis) for axis in self.axes]
         return [run for run in runs if len(run) >= self.line_length]
 
-    def components(self, ground: set[Cell]) -> list[frozenset[Cell]]:
-        """`ground` split by territory adjacency."""
-        parts: list[frozenset[Cell]] = []
-        left = set(ground)
-        while left:
-            part = {left.pop()}
-            edge = list(part)
-            while edge:
-                for cell in self.around(edge.pop(), self.land_steps):
-                    if cell in left:
-                        left.remove(cell)
-                        part.add(cell)
-                        edge.append(cell)
-            parts.append(frozenset(part))
-        return parts
-
     def controllers_in(self, region: frozenset[Cell]) -> set[str]:
         return {rings[-1] for cell, rings in self.stacks.items() if cell in region}
 
     def regions(self, seat: str, *, by_extraction: bool) -> set[frozenset[Cell]]:
         """The regions that a seat can claim and pay for, with a cap or by extraction (section 7, R140-R145)."""
         ground = self.cells - set(self.collapsed)
-        found = {part for part in self.components(ground) if len(self.controllers_in(part)) == 1}
+        found = {part for part in components(ground, self.land_steps) if len(self.controllers_in(part)) == 1}
         for border in set(self.markers.values()):
-            found.update(self.components({cell for cell in ground if self.markers.get(cell) != border}))
+            walls = {cell for cell, owner in self.markers.items() if owner == border}
+            found.update(components(ground - walls, self.land_steps))
         present = sum(self.rings_on_board(other) > 0 for other in self.seats)
         payers = self.buried_cells(seat) if by_extraction else self.controlled(seat)
         return {
