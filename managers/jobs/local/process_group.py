@@ -30,6 +30,7 @@ END_POLL_S = 0.02  # polling interval for processes that are being ended
 ROUND_S = 1.0  # how long the processes of one round may take to end
 ROUNDS = 5  # how often to look again, since a job may start processes while others are being ended
 OOM_RECENT_S = 10.0  # a process with much memory takes seconds to end
+STAT_PREFIX_BYTES = 256  # of /proc/PID/stat, which begins with the pid, the name, the state and the parent
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,9 +186,20 @@ def sample_job_usage(leaders: Sequence[int]) -> dict[int, ProcessUsage]:
     """
     process_table = []
     for pid in psutil.pids():
-        with suppress(psutil.Error, OSError):
-            process_table.append((pid, psutil.Process(pid).ppid(), os.getpgid(pid)))
+        with suppress(psutil.Error, OSError, ValueError):  # the status of a process that is ending can be empty
+            process_table.append((pid, _read_parent_pid(pid), os.getpgid(pid)))
     return {leader: _sum_usage(find_job_pids(leader, process_table)) for leader in leaders}
+
+
+def _read_parent_pid(pid: int) -> int:
+    """Return a process's parent. On Linux psutil would parse its status three times, for each process of the host."""
+    if not psutil.LINUX:
+        return int(psutil.Process(pid).ppid())
+    with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
+        status = file.read(STAT_PREFIX_BYTES)
+    _, _, text_after_name = status.rpartition(b")")  # the name may contain spaces and parentheses
+    _state, parent, _rest = text_after_name.split(maxsplit=2)
+    return int(parent)
 
 
 def find_job_pids(leader: int, rows: Iterable[tuple[int, int, int]]) -> set[int]:
