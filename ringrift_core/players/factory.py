@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -30,6 +31,9 @@ from ringrift_core.players.policy_player import create_level_player
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, NoisyEvaluator, UniformEvaluator, runs_on_gpu
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
+
+if TYPE_CHECKING:
+    from ringrift_core.nn.formats.checkpoint import Checkpoint
 
 PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
     "random": baselines.RandomPlayer,
@@ -82,6 +86,16 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     if name == "heuristic":
         return NamedEvaluator("heuristic-v1", names.HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
 
+    checkpoint = load_named_checkpoint(name, key)
+
+    from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator  # noqa: PLC0415
+
+    evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
+    return name_net_evaluator(name, checkpoint, evaluator, evaluator.batch)
+
+
+def load_named_checkpoint(name: str, key: ConfigKey) -> "Checkpoint":
+    """Load an expert by its name, or another net by its path. Raises InvalidArgumentError or StorageError."""
     path = names.expert_net_path(key, name) if name in names.EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise InvalidArgumentError(
@@ -91,16 +105,18 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     if name not in names.EXPERTS:
         names.require_net_file(path)
 
-    from ringrift_core.nn.autotune.inference_settings import choose_device, make_evaluator  # noqa: PLC0415
     from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
-    checkpoint = load_checkpoint(path, key)
-    evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
+    return load_checkpoint(path, key)
+
+
+def name_net_evaluator(name: str, checkpoint: "Checkpoint", evaluator: Evaluator, batch: int) -> NamedEvaluator:
+    """Identify an evaluator by the checkpoint that it runs, which `load_named_checkpoint` has loaded for `name`."""
     header = checkpoint.head
-    label = name if name in names.EXPERTS else f"{path.stem} v{header.version}"
+    label = name if name in names.EXPERTS else f"{Path(name).stem} v{header.version}"
     recorded_count = header.data.get("evaluations")
     evaluations = recorded_count if type(recorded_count) is int and recorded_count >= 0 else None
-    return NamedEvaluator(label, checkpoint.sha256, evaluator, evaluator.batch, header.version, evaluations)
+    return NamedEvaluator(label, checkpoint.sha256, evaluator, batch, header.version, evaluations)
 
 
 def build_player(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:

@@ -5,14 +5,13 @@ target, so this also works for a job on another machine that only shares the nod
 """
 
 import logging
-from dataclasses import replace
 from pathlib import Path
 from time import monotonic
 
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.players.factory import NamedEvaluator, load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator, load_named_checkpoint, name_net_evaluator
 
 RETRY_S = 60.0  # wait before trying again to load a net that has failed
 
@@ -71,16 +70,15 @@ def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: s
     from ringrift_core.nn.autotune.inference_settings import load_net_into_evaluator  # noqa: PLC0415
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
-    loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # these options skip the tuning
-    old_evaluator = current.evaluator
-    new_evaluator = loaded.evaluator
-    if not isinstance(old_evaluator, NetEvaluator) or not isinstance(new_evaluator, NetEvaluator):
-        raise InvalidArgumentError(f"cannot switch nets: {model} or the current player {current.name} is not a net")
+    checkpoint = load_named_checkpoint(model, key)
+    evaluator = current.evaluator
+    if not isinstance(evaluator, NetEvaluator):
+        raise InvalidArgumentError(f"cannot switch to {model}: the current player {current.name} is not a net")
     try:
-        if old_evaluator.net.arch != new_evaluator.net.arch:
-            old_evaluator.release_gpu_memory()
+        if evaluator.net.arch != checkpoint.net.arch:
+            evaluator.release_gpu_memory()
             return load_evaluator(model, key, device=device)
-        load_net_into_evaluator(old_evaluator, new_evaluator.net)
+        load_net_into_evaluator(evaluator, checkpoint.net)
     except torch.OutOfMemoryError as error:
         raise StorageError(f"the GPU has too little free memory for {model}") from error
-    return replace(loaded, evaluator=old_evaluator, batch=current.batch)
+    return name_net_evaluator(model, checkpoint, evaluator, current.batch)
