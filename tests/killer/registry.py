@@ -29,6 +29,7 @@ from tests.unit.registry.nets import KEY, NOW, SavedNet, family, saved_net
 
 EVENTS = {"open", "os.rename", "os.symlink", "os.link", "os.remove", "os.mkdir", "sqlite3.connect"}
 POINTS_MAX = 200
+SIZE = "1x8"  # the registry touches the disk equally often for a net of any size
 RACERS, NETS_EACH = 3, 4
 # what a kill may leave, all of which `repair` takes away
 HARMLESS = {"UNFINISHED_INSTALL", "LEFTOVER", "UNKNOWN_BLOB", "DANGLING_LINK"}
@@ -108,7 +109,7 @@ def look(registry: ModelRegistry) -> Line:
 
 def kill_everywhere(folder: Path, operation: str) -> list[str]:
     """One registry after another, each killed one touch later; returns the faults."""
-    nets = family(folder, 3)
+    nets = family(folder, 3, SIZE)
     template, wanted, root = folder / "template", folder / "wanted", folder / "models"
     prepare(template, nets, operation)
     shutil.copytree(template, wanted, symlinks=True)
@@ -150,8 +151,8 @@ def faults_of(begin: Line, left: Line, finished: Line, wanted: Line) -> list[str
 
 def race(folder: Path) -> list[str]:
     """Three processes register the same and their own nets in one registry that nobody has made yet."""
-    own = [[saved_net(folder, 10 + 10 * racer + i) for i in range(NETS_EACH)] for racer in range(RACERS)]
-    shared = family(folder, 3)
+    own = [[saved_net(folder, 10 + 10 * racer + i, size=SIZE) for i in range(NETS_EACH)] for racer in range(RACERS)]
+    shared = family(folder, 3, SIZE)
 
     def racer(nets: list[SavedNet]) -> None:
         registry = ModelRegistry(folder / "models")

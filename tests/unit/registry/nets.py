@@ -47,9 +47,9 @@ def saved_net(
     return SavedNet(path, save_checkpoint(path, random_net(key, size), head))
 
 
-def family(folder: Path, count: int) -> list[SavedNet]:
+def family(folder: Path, count: int, size: str = "nano") -> list[SavedNet]:
     """Nets of which each is the parent of the next."""
     nets: list[SavedNet] = []
     for label in range(1, count + 1):
-        nets.append(saved_net(folder, label, nets[-1].sha256 if nets else None))
+        nets.append(saved_net(folder, label, nets[-1].sha256 if nets else None, size=size))
     return nets
