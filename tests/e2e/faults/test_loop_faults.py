@@ -35,6 +35,7 @@ from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard_io import write_shard
 from ringrift_core.storage import TEMP_PREFIX
 from tests.e2e.programs.loop_process import GAME, tiny
+from tests.e2e.programs.paced_job import PACED_JOB
 from tests.support.builders.played_games import played_games, shard_metadata
 from tests.support.nodes.lone_node import lone_pipeline
 from tests.support.system.waiting import until
@@ -147,7 +148,7 @@ def waits(pipeline: Pipeline, what: str) -> str:
 
 
 def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):
-    world = LoopFaults()
+    world = LoopFaults(command=PACED_JOB)
 
     async def run() -> None:
         endless = {"selfplay.bootstrap_games": 1_000_000}  # nothing else wants a core and ends a selfplay job

@@ -23,9 +23,11 @@ from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.jobs.ddp import process_group
 from ringrift_core.nn.autotune import inference_settings
+from tests.e2e.programs.paced_job import pace_selfplay
 
 UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000")
 TYPE = "card"
+REST_S = 0.3  # after a tick of selfplay, whose first batch already shows where it computes
 
 
 class FakeGpuTensor(torch.Tensor):
@@ -122,4 +124,5 @@ def install_fake_gpus() -> None:
 
 if __name__ == "__main__":
     install_fake_gpus()
+    pace_selfplay(REST_S)
     sys.exit(main())

@@ -17,10 +17,12 @@ from ringrift_core.nn.autotune import inference_settings
 from ringrift_core.nn.autotune.speed_measurement import TunedSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import concurrency
+from tests.e2e.programs.paced_job import pace_selfplay
 from tests.fake_gpu import fake_torch
 from tests.fake_gpu.gpu_job import plug_in
 
 PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
+REST_S = 0.1  # after a tick of selfplay: the doctor measures for a fixed time, and no test needs a high speed
 
 
 def leak_stream(net: GpuNet, _weights: object) -> None:
@@ -45,4 +47,5 @@ if __name__ == "__main__":
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
         assert GPU_LEASES in os.environ, "selfplay must yield to training, as on a node"
+        pace_selfplay(REST_S)
     sys.exit(bare_net.main() if program == "net" else main())
