@@ -21,11 +21,13 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.played_game import OPENING, PlayedGame
 from ringrift_core.selfplay.shard_io import Shard, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
+ENDING_CHOICES = LAST_SAMPLES + 2  # a search may end a game sooner than the player that began it
 SETTINGS = SelfplaySettings()
 FEW_SEARCHES = replace(SETTINGS, cheap_sims=0, full_share=0.2)  # only the last samples of a game are audited
 HEAD = ShardHeader(
@@ -42,8 +44,41 @@ HEAD = ShardHeader(
 def played(folder, judge, kind=Selfplay, *, seed=3, games=GAMES, settings=SETTINGS) -> Shard:
     """Games whose shard says that heuristic-v1 has played them."""
     selfplay = kind(KEY, [judge], settings, slots=games, seed=seed)
-    finished = [game for done in selfplay.play(iter(range(games))) for game in done]
-    return read_shard(write_shard(folder, finished, replace(HEAD, search=settings.to_record(), seed=seed)))
+    return store(folder, play_to_end(selfplay, games), settings, seed)
+
+
+def played_on(folder, judge, beginnings, settings=SETTINGS) -> Shard:
+    """Like `played`, but the player searches only the endings: an audit looks at nothing else."""
+    selfplay = Selfplay(KEY, [judge], settings, slots=len(beginnings), seed=HEAD.seed)
+    selfplay.resume(beginnings)
+    return store(folder, play_to_end(selfplay, new_games=0), settings, HEAD.seed)
+
+
+def play_to_end(selfplay: Selfplay, new_games: int) -> list[PlayedGame]:
+    return [game for done in selfplay.play(iter(range(new_games))) for game in done]
+
+
+def store(folder, games, settings, seed) -> Shard:
+    return read_shard(write_shard(folder, games, replace(HEAD, search=settings.to_record(), seed=seed)))
+
+
+def without_ending(game: PlayedGame) -> PlayedGame:
+    """The game up to its last choices, and without samples."""
+    return replace(
+        game,
+        choices=game.choices[:-ENDING_CHOICES],
+        flags=game.flags[:-ENDING_CHOICES] & OPENING,
+        targets=[],
+        root_values=game.root_values[:0],
+        surprise=game.surprise[:0],
+    )
+
+
+@pytest.fixture(scope="module")
+def beginnings():
+    """Games that the heuristic has nearly finished without a search."""
+    selfplay = Selfplay(KEY, [HeuristicEvaluator()], replace(SETTINGS, sims=0), slots=2 * GAMES, seed=HEAD.seed)
+    return [without_ending(game) for game in play_to_end(selfplay, 2 * GAMES)]
 
 
 @pytest.fixture(scope="module")
@@ -73,24 +108,20 @@ def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path)
     assert "its moves do not match" in CheatingTest().find_violation(comparison)
 
 
-def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
+def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path, beginnings):
     settings = replace(SETTINGS, find_wins=True)
-    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
+    shard = played_on(tmp_path, HeuristicEvaluator(), beginnings, settings)
     undeclared = Shard(replace(shard.manifest, header=HEAD), shard.columns)
     assert shares(found(shard))[0] < CheatingTest().honest_share < shares(found(undeclared))[0]
-    assert CheatingTest().find_violation(
-        found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES))
-    )
+    assert CheatingTest().find_violation(found(played_on(tmp_path, UniformEvaluator(), beginnings, settings)))
 
 
-def test_search_version_2_is_audited_with_that_version(tmp_path):
-    settings = replace(FEW_SEARCHES, search=selfplay_search_settings(2, SETTINGS.sims))
-    shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
+def test_search_version_2_is_audited_with_that_version(tmp_path, beginnings):
+    settings = replace(SETTINGS, search=selfplay_search_settings(2, SETTINGS.sims))
+    shard = played_on(tmp_path, HeuristicEvaluator(), beginnings, settings)
     assert not CheatingTest().find_violation(found(shard))
     assert CheatingTest().find_violation(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
-    assert CheatingTest().find_violation(
-        found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES))
-    )
+    assert CheatingTest().find_violation(found(played_on(tmp_path, UniformEvaluator(), beginnings, settings)))
 
 
 def test_who_searches_with_another_net_is_found(tmp_path):
