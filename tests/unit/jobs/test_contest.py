@@ -15,13 +15,17 @@ from ringrift_core.jobs.spec import LargerRivalNetSpec, TrainingSpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from tests.support.builders.training_shards import games, shard, spec, train
 
+# The results of the matches are given, so larger nets would only cost time.
+SMALLER = "1x8"
+LARGER = "2x16"
+
 
 @pytest.fixture(scope="module")
 def parent(tmp_path_factory: pytest.TempPathFactory) -> TrainingSpec:
-    """The training of a nano net, and the folder of its data."""
+    """The training of the smaller net, and the folder of its data."""
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=40, seed=3), evaluations=4321)
-    asked = spec(folder, tmp_path_factory.mktemp("parent"))
+    asked = spec(folder, tmp_path_factory.mktemp("parent"), size=SMALLER)
     train(asked)
     return asked
 
@@ -33,7 +37,7 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
         monkeypatch.setattr(contest, "is_weaker_at_equal_sims", lambda *_: behind())
         monkeypatch.setattr(contest, "play_equal_time", lambda *_: EqualTimeResult(share, (12, 64), 400))
-        rival = LargerRivalNetSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
+        rival = LargerRivalNetSpec(size=LARGER, kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={
                 "parent": parent.out / "candidate.pth", "size": None, "out": tmp_path / str(number),
@@ -50,12 +54,12 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 def test_the_larger_net_is_kept_until_it_wins_by_a_margin(compete, parent, tmp_path):
     kept = tmp_path / "rivals" / "hex8_2p.pth"
     first = compete(1, share=0.545)
-    assert load_checkpoint(Path(first[-1]["candidate"])).net.arch.name == "nano"
-    assert load_checkpoint(kept).net.arch.name == "micro"
+    assert load_checkpoint(Path(first[-1]["candidate"])).net.arch.name == SMALLER
+    assert load_checkpoint(kept).net.arch.name == LARGER
     before = load_checkpoint(kept).head
     second = compete(2, share=0.55)
     made = load_checkpoint(Path(second[-1]["candidate"]))
-    assert (made.net.arch.name, kept.exists()) == ("micro", False)
+    assert (made.net.arch.name, kept.exists()) == (LARGER, False)
     assert made.head.train["samples_total"] > before.train["samples_total"]
     assert (tmp_path / "models" / "versions" / f"{made.sha256}.pth").exists()
 
@@ -64,7 +68,7 @@ def test_a_kept_net_that_has_fallen_behind_gives_way_to_the_enlarged_parent(comp
     compete(1, share=0.1)
     reports = compete(2, share=0.1, behind=lambda: True)
     made = load_checkpoint(tmp_path / "rivals" / "hex8_2p.pth")
-    assert (made.net.arch.name, made.head.parent) == ("micro", load_checkpoint(parent.out / "candidate.pth").sha256)
+    assert (made.net.arch.name, made.head.parent) == (LARGER, load_checkpoint(parent.out / "candidate.pth").sha256)
     assert {"event": "behind"} in reports
 
 
@@ -122,7 +126,7 @@ def test_a_damaged_net_that_was_kept_is_replaced(compete, tmp_path):
     kept.parent.mkdir()
     kept.write_bytes(b"no net")
     compete(1, share=0.1)
-    assert load_checkpoint(kept).net.arch.name == "micro"
+    assert load_checkpoint(kept).net.arch.name == LARGER
 
 
 def test_the_matches_keep_the_priority_of_the_run(monkeypatch, tmp_path):

@@ -27,9 +27,19 @@ from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.replay_window.window_builder import read_window
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
-from tests.support.builders.training_shards import KEY, build_window, games, shard, spec, train
+from tests.support.builders import training_shards
+from tests.support.builders.training_shards import KEY, build_window, games, shard, train
 from tests.unit.nn.formats.test_saved_formats import write_overflowing
 from tests.unit.nn.positions import encoded, random_positions
+
+SIZE = "2x16"  # the fewest blocks that include one that pools
+
+
+def spec(data: Path, out: Path, **changes: Any) -> TrainingSpec:
+    """A short run. A new net is small, because these tests are about the job and not about what it learns."""
+    if "parent" not in changes:
+        changes.setdefault("size", SIZE)
+    return training_shards.spec(data, out, **changes)
 
 
 @pytest.fixture(scope="module")
@@ -108,7 +118,7 @@ def test_a_run_writes_a_candidate_with_its_lineage(tmp_path, data):
         "candidate": str(asked.out / "candidate.pth"),
         "sha256": made.sha256,
         "size_bytes": (asked.out / "candidate.pth").stat().st_size,
-        "arch": "nano",
+        "arch": SIZE,
         "version": 1,
         "rows": window.sample_count,
         "evaluations": 4321,
@@ -142,18 +152,18 @@ def test_a_run_from_a_parent_begins_with_its_weights(tmp_path, data):
 
 
 def test_a_run_with_a_larger_size_enlarges_its_parent_and_continues_its_lineage(tmp_path, data, straight):
-    larger = {"parent": straight.out / "candidate.pth", "size": "micro", "steps": 4}
+    larger = {"parent": straight.out / "candidate.pth", "size": "nano", "steps": 4}
     asked = spec(data, tmp_path / "run", **larger, learning_rate=1e-9, ema=0.0)
-    assert train(asked)[-1]["arch"] == "micro"
+    assert train(asked)[-1]["arch"] == "nano"
     parent, made = candidate(straight), candidate(asked)
-    assert (made.net.arch.name, made.head.version, made.head.parent) == ("micro", 2, parent.sha256)
+    assert (made.net.arch.name, made.head.version, made.head.parent) == ("nano", 2, parent.sha256)
     assert made.head.train["samples_total"] == parent.head.train["samples_total"] + 64
     inputs = encoded(random_positions(KEY, 4, 40))
     torch.testing.assert_close(made.net(inputs).logits, parent.net(inputs).logits, atol=1e-4, rtol=0)
 
 
 def test_a_run_that_enlarges_its_parent_resumes_with_the_same_weights(tmp_path, data, straight):
-    larger = {"parent": straight.out / "candidate.pth", "size": "micro", "steps": 4}
+    larger = {"parent": straight.out / "candidate.pth", "size": "nano", "steps": 4}
     whole, stopped = (spec(data, tmp_path / name, **larger) for name in ("whole", "stopped"))
     train(whole)
     train(stopped, stop_at=1)
@@ -165,7 +175,7 @@ def test_a_run_with_the_size_of_its_parent_begins_with_its_weights_and_a_smaller
     tmp_path, data, straight
 ):
     parent = straight.out / "candidate.pth"
-    runs = [spec(data, tmp_path / str(size), parent=parent, size=size, steps=1) for size in (None, "nano")]
+    runs = [spec(data, tmp_path / str(size), parent=parent, size=size, steps=1) for size in (None, SIZE)]
     for asked in runs:
         train(asked)
     assert same_weights(runs[0].out, runs[1].out)
@@ -187,7 +197,7 @@ def test_what_ancestors_have_drawn_counts_against_the_rows(tmp_path, data):
 
 def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
     """Its samples do not count, nor for the nets that follow it."""
-    create_net_file(tmp_path / "new.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "new.pth", KEY, SIZE, 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     save_checkpoint(tmp_path / "old.pth", plain.net, replace(plain.head, train={"samples_total": 10**7}))
     asked = spec(data, tmp_path / "run", parent=tmp_path / "old.pth", batch=64, steps=5)
@@ -198,7 +208,7 @@ def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
 def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_path, data):
     """Half of the rows ever made are not here; the parent was trained when there were these."""
     rows = build_window(data).sample_count
-    create_net_file(tmp_path / "new.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "new.pth", KEY, SIZE, 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     past = {"rows_total": rows, "evaluations": 10**6}
     save_checkpoint(tmp_path / "parent.pth", plain.net, replace(plain.head, data=past))
@@ -305,7 +315,7 @@ def test_a_run_with_loaders_is_the_same_to_the_bit(tmp_path, data, monkeypatch, 
 
 
 def test_where_memory_is_short_a_batch_is_split_once_and_for_the_whole_run(tmp_path, data, monkeypatch):
-    """With loaders, in bf16, which takes the way of a GPU; 16 rows need 4 parts."""
+    """With a loader, in bf16, which takes the way of a GPU; 16 rows need 4 parts."""
     full, forward = [], Net.forward
 
     def small(self: Net, inputs: Any, **options: Any) -> Any:
@@ -315,7 +325,7 @@ def test_where_memory_is_short_a_batch_is_split_once_and_for_the_whole_run(tmp_p
         return forward(self, inputs, **options)
 
     monkeypatch.setattr(Net, "forward", small)
-    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 2)
+    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 1)
     assert events(train(spec(data, tmp_path / "run", precision="bf16")))[-1] == "done"
     assert full == [16, 8]
 
@@ -371,7 +381,7 @@ def test_a_run_with_other_settings_does_not_go_on_in_the_same_folder(tmp_path, d
             StorageError, match=r"run\.json: the run in this folder has different settings, a different"
         ):
             train(asked.model_copy(update=change))
-    create_net_file(tmp_path / "net.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "net.pth", KEY, SIZE, 1)
     with pytest.raises(StorageError, match="different settings, a different parent or a different data window"):
         train(asked.model_copy(update={"size": None, "parent": tmp_path / "net.pth"}))
     assert listing(asked.out) == before

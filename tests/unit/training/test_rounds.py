@@ -21,7 +21,9 @@ from ringrift_core.training.trainer import warmup_cosine_factor
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.support.builders.training_shards import KEY, games, shard, spec, train
 
-COUNT = count_parameters(KEY, "nano")
+SIZE = "1x16"  # rounds see a net as one vector of weights, so a larger one would only cost time
+COUNT = count_parameters(KEY, SIZE)
+SHORT_RUN = {"size": SIZE, "steps": 20, "batch": 4}
 HEAD = RoundHeader(step=5, steps=3, seconds=600, learning_rate=1e-3)
 
 
@@ -42,7 +44,7 @@ def net_of(reports):
 
 def helped(data, out, answer, helpers_after=0):
     """The reports of a run of 20 steps with one round, which `answer(path, head)` answers, or None never does."""
-    folder, reports = out / "rounds" / "nano", []
+    folder, reports = out / "rounds" / SIZE, []
 
     def node(report):
         reports.append(report)
@@ -52,13 +54,13 @@ def helped(data, out, answer, helpers_after=0):
             answer(folder / DELTA_FILE, read_weights(folder / START_FILE, COUNT)[0])
             close(folder, helpers=helpers_after, b=folder / DELTA_FILE)
 
-    run_training(spec(data, out / "run", steps=20, save_every=5, rounds=folder.parent), node, lambda: False)
+    run_training(spec(data, out / "run", save_every=5, rounds=folder.parent, **SHORT_RUN), node, lambda: False)
     return reports
 
 
 @pytest.fixture(scope="module")
 def alone(data, tmp_path_factory):
-    return net_of(train(spec(data, tmp_path_factory.mktemp("alone"), steps=20, save_every=20)))
+    return net_of(train(spec(data, tmp_path_factory.mktemp("alone"), save_every=20, **SHORT_RUN)))
 
 
 def answer(value=0.0, count=COUNT, **changes):
@@ -119,7 +121,8 @@ def test_a_bad_change_is_rejected_and_leaves_no_trace(data, tmp_path, alone, giv
 @pytest.mark.parametrize(("seconds", "steps"), [(600, 3), (0, 1)])
 def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path, alone, seconds, steps):
     write_weights(tmp_path / START_FILE, HEAD.model_copy(update={"seconds": seconds}), alone)
-    run_diloco_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / DELTA_FILE).exists)
+    helper_spec = spec(data, tmp_path / "run", size=SIZE, seed=9)
+    run_diloco_helper(helper_spec, tmp_path, lambda _: None, (tmp_path / DELTA_FILE).exists)
     head, change = read_weights(tmp_path / DELTA_FILE, COUNT)
     assert (head.step, head.steps) == (HEAD.step, steps)
     assert 0 < change.abs().max() < steps * HEAD.learning_rate
@@ -128,7 +131,7 @@ def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path
 def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path, monkeypatch):
     def start(name, **changes):
         path = tmp_path / f"{name}.json"
-        path.write_text(spec(data, tmp_path / name, steps=40, save_every=999, **changes).model_dump_json())
+        path.write_text(spec(data, tmp_path / name, size=SIZE, steps=40, save_every=999, **changes).model_dump_json())
         words = [sys.executable, *HELD, "ringrift_core.jobs", str(path), "--processes", "2"]
         process = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE))
         stack.callback(process.terminate)
@@ -138,7 +141,7 @@ def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path, monk
         reports = (json.loads(line) for line in process.stdout if line.startswith(b"{"))
         return next(it for it in reports if it["event"] == event)
 
-    folder = tmp_path / "nano"
+    folder = tmp_path / SIZE
     hold = Hold(tmp_path, monkeypatch, TIMED_STEPS)
     with ExitStack() as stack:
         helper = start("helper", helps=tmp_path, seed=9)
