@@ -1,5 +1,6 @@
 """The rating job, from its task to its outcome, with a few real games."""
 
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -52,7 +53,9 @@ def test_a_rating_stores_its_games_and_resumes_without_playing_them_again(tmp_pa
 
 def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
     (reference,) = (rung for rung in ladder_rungs(GAME) if rung.name == REFERENCE)
-    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [reference])
+    # The error of a link does not depend on how long the nets search.
+    monkeypatch.setattr(rating, "NET_SIMS", 2)
+    monkeypatch.setattr(rating, "ladder_rungs", lambda _game: [replace(reference, name=f"{EXPERT_V2}:2")])
     _, spec = prepare(tmp_path, links=(RatingLink(sha256=B, elo=reference.elo, margin=10_000),))
     assert play(spec)["margin"] > 5000
 

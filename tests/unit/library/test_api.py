@@ -17,21 +17,19 @@ def test_every_public_name_is_documented():
 
 
 @pytest.mark.parametrize(
-    ("imports", "file"),
+    ("imports", "file", "use"),
     [
-        ("config, ringrift", "config.py"),
-        ("ringrift, config", "config/__init__.py"),
-        ("config, p2p.client", "config/__init__.py"),
-        ("p2p.client, config", "config.py"),
+        # Loading the names takes seconds. Two cases that do it cover both orders and both kinds of module.
+        ("config, ringrift", "config.py", "pass"),
+        ("ringrift, config", "config/__init__.py", "pass"),
+        ("config, p2p.client", "config/__init__.py", "ringrift.Cluster, ringrift.load_samples"),
+        ("p2p.client, config", "config.py", "ringrift.Cluster, ringrift.load_samples"),
     ],
 )
-def test_a_program_keeps_its_own_config_module(tmp_path, imports, file):
+def test_a_program_keeps_its_own_config_module(tmp_path, imports, file, use):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).write_text("version = 7")
-    script = (
-        f"import {imports}, ringrift; ringrift.Cluster, ringrift.load_samples\n"
-        "import config; assert config.version == 7"
-    )
+    script = f"import {imports}, ringrift; {use}\nimport config; assert config.version == 7"
     subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True)
 
 

@@ -1,5 +1,6 @@
 """The reference implementation of the tactical fields (docs/formats/tactical-inputs.md), from the raw fields."""
 
+from functools import cache
 from itertools import takewhile
 
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
@@ -18,6 +19,11 @@ class PlainTactics:
         self.stacks = {cell for cell in self.open if self.owner[cell]}
         self.free = self.open - self.stacks
         self.seats = range(1, self.state["players"] + 1)
+        steps = [step for step in board.directions if board.shape.hexagonal or 0 in step]
+        self.neighbours = {(x, y): {(x + dx, y + dy) for dx, dy in steps} for x, y in board.cells}
+        # The flags of one position ask for the same rays and victims many times.
+        self.ray = cache(self.find_ray)
+        self.victims = cache(self.find_victims)
 
     def flags(self):
         """The set of (plane, cell)."""
@@ -27,7 +33,7 @@ class PlainTactics:
     def count(self, name, seat):
         return self.state[f"{name}_{seat - 1}"]
 
-    def ray(self, cell, dx, dy):
+    def find_ray(self, cell, dx, dy):
         return list(takewhile(self.free.__contains__, ((cell[0] + i * dx, cell[1] + i * dy) for i in range(1, 30))))
 
     def moves(self, cell, height, cap):
@@ -36,12 +42,12 @@ class PlainTactics:
             path = self.ray(cell, dx, dy)
             target = cell[0] + (len(path) + 1) * dx, cell[1] + (len(path) + 1) * dy
             if target in self.stacks and self.cap[target] <= cap:
-                path += [target, *self.ray(target, dx, dy)]
+                path = [*path, target, *self.ray(target, dx, dy)]
             for i in range(height - 1, len(path)):
                 if path[i] != target:
                     yield path[:i], path[i], target if target in path[:i] else None
 
-    def victims(self, cell, height, cap, is_mover):
+    def find_victims(self, cell, height, cap, is_mover):
         targets = {target for *_, target in self.moves(cell, height, cap) if target}
         return {target for target in targets if (self.owner[target] == 1) != is_mover}
 
@@ -94,12 +100,11 @@ class PlainTactics:
                         yield "line", cell, {f"{side}_completes": missing <= 0, f"{side}_prepares": missing <= 1}
 
     def pieces(self, cells):
-        steps = [step for step in self.board.directions if self.board.shape.hexagonal or 0 in step]
         left = set(cells)
         while left:
             piece = [left.pop()]
-            for x, y in piece:
-                near = {(x + dx, y + dy) for dx, dy in steps} & left
+            for cell in piece:
+                near = self.neighbours[cell] & left
                 left -= near
                 piece += near
             yield set(piece)
@@ -116,12 +121,9 @@ class PlainTactics:
             )
             rings_needed = self.board.rings_to_win(players) - self.count("eliminated", seat) - 1
             for region in self.pieces(inside):
+                of_region = {"enclosed": 2 * len(region) <= len(inside), "claimable": self.is_claimable(region)}
                 for cell in region:
-                    yield (
-                        field,
-                        cell,
-                        {"enclosed": 2 * len(region) <= len(inside), "claimable": self.is_claimable(region)},
-                    )
+                    yield field, cell, of_region
                     pieces = list(self.pieces(region - {cell}))
                     yield field, cell, {"cut": len(pieces) > 1}
                     for piece in filter(self.is_claimable, pieces if len(pieces) > 1 else []):

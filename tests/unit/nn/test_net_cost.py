@@ -10,7 +10,7 @@ from ringrift_core.game.board_types import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import input_features
 from ringrift_core.nn.architecture_presets import ARCHS
-from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint import encode_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_cost import GLOBALS, PLANES, count_parameters, inference_multiplications
@@ -30,20 +30,17 @@ def test_the_weights_are_those_of_the_net(game):
     assert input_features.GLOBALS == GLOBALS
 
 
-def saved_bytes(path: Path, game: str, size: str) -> int:
+def saved_bytes(game: str, size: str) -> int:
     head = CheckpointMetadata(1, "2026-01-31T12:00:00+00:00", train={"notes": "x" * 50_000})
-    save_checkpoint(path, Net(ConfigKey.parse(game), size, 1), head)
-    found = path.stat().st_size
-    path.unlink()
-    return found
+    return len(encode_checkpoint(Path("net.pth"), Net(ConfigKey.parse(game), size, 1), head))
 
 
 @pytest.mark.parametrize(
     ("game", "size"), [*((game, "nano") for game in GAMES), *(("hexagonal_4p", size) for size in ARCHS)]
 )
-def test_a_saved_net_has_its_size(tmp_path, game, size):
+def test_a_saved_net_has_its_size(game, size):
     """With many metadata."""
-    assert guess_arch(game, saved_bytes(tmp_path / "net.pth", game, size)) == size
+    assert guess_arch(game, saved_bytes(game, size)) == size
 
 
 def test_nets_that_users_have_are_nano():

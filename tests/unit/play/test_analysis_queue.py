@@ -31,7 +31,8 @@ BOTH = zip(turns("-4,4", "-4,3", "-3,3"), turns("3,0", "4,-1", "4,0"), strict=Tr
 RACE = [*(text for first, second in BOTH for text in first + second), "NP"]
 
 
-def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_won():
+def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_won(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(game_review, "PLAYOUT_PLIES_MAX", 1)  # the search finds this mistake; playouts report progress
     plies, progress = [*RACE, BLUNDER, "NL", "NT", "NP", REPLY, "NL", "NT"], []
     found = review_game(GAME, plies, THINKER, progress.append, sims=16)
     worst = found.mistakes[-1]

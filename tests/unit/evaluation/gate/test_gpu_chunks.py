@@ -18,7 +18,7 @@ from ringrift_core.players.factory import Agent, NamedEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search import puct
-from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions, UniformEvaluator
 from ringrift_core.search.settings import GumbelSettings
 from tests.unit.audit.test_gauntlet import KEY, WANTED, played, read_all
 from tests.unit.evaluation.match_fixtures import strong, weak
@@ -26,16 +26,17 @@ from tests.unit.evaluation.match_fixtures import strong, weak
 
 @dataclass
 class CountingEvaluator:
-    """The heuristic in place of a net on `device`."""
+    """Another evaluator in place of a net on `device`."""
 
     device: str
+    evaluator: Evaluator = field(default_factory=HeuristicEvaluator)
     batches: list[int] = field(default_factory=list)
     threads: set[int] = field(default_factory=set)
 
     def evaluate(self, positions: Positions) -> Evaluation:
         self.batches.append(len(positions))
         self.threads.add(get_ident())
-        return HeuristicEvaluator().evaluate(positions)
+        return self.evaluator.evaluate(positions)
 
 
 def with_net(agent: Agent, evaluator: CountingEvaluator) -> Agent:
@@ -71,7 +72,7 @@ def test_a_row_ends_at_the_chunk_that_decides_even_if_more_were_played(tmp_path:
 def test_a_net_on_a_gpu_gets_larger_batches():
     book, largest = OpeningBook.of(KEY), {}
     for device in ("cpu", "cuda"):
-        net = CountingEvaluator(device)
+        net = CountingEvaluator(device, UniformEvaluator())
         one = replace(
             with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng, GumbelSettings())
         )

@@ -37,6 +37,7 @@ import sys
 from ringrift_core.training import loader
 from ringrift_core.training.loading import batch_stream
 batch_stream.SEGMENT_SAMPLES, batch_stream.BLOCK_CELLS = 80, 61 * 240
+loader.PREFETCH_BYTES = 1 << 19  # or it prepares hundreds of batches that no test takes
 sys.exit(loader.main())
 """
 TRAINING = """

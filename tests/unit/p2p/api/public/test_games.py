@@ -10,6 +10,9 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game
+from ringrift_core.play import game_review
+from ringrift_core.play.annotated_replay import describe_planned_turn
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot
 from ringrift_core.selfplay.shard_io import write_shard
 from tests.support.builders.played_games import played_games, shard_metadata
 from tests.support.nodes.games_node import GamesClient, Json, games_node
@@ -83,6 +86,14 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
     asyncio.run(run())
 
 
+def find_best_first_ply(key: str) -> str:
+    """The ply that a review prefers. It would play about a hundred games to compare any other ply with it."""
+    game = Game.start(key)
+    engine = PlayEngine(np.random.default_rng(0))
+    (analysis,) = engine.analyse([PositionSnapshot.from_game(game)], game_review.SIMS)
+    return describe_planned_turn(game, analysis.line)[0].text
+
+
 async def is_studied_and_taught(node: GamesClient, game_id: str) -> None:
     """The routes for learning work; the game has one ply."""
     for kind in ("puzzles", "reviews"):
@@ -123,7 +134,7 @@ def test_a_choice_is_taken_back_until_the_turn_ends(tmp_path: Path):
             assert hint["says"].startswith(f"In your place, the computer {advised['says']}")
             await node.request("POST", f"/reviews/{begun['id']}", {}, 400)
             assert (await node.request("POST", f"{path}/takeback", {}))["legal"] == begun["legal"]
-            await node.request("POST", f"{path}/ply", {"text": "P 0,0 2"})
+            await node.request("POST", f"{path}/ply", {"text": find_best_first_ply("hex8_2p")})
             assert (await node.request("POST", f"{path}/resign", {}))["winner"] == 2
             await is_studied_and_taught(node, (await node.request("POST", f"{path}/save", {}))["id"])
 
