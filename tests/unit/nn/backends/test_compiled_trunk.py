@@ -58,8 +58,6 @@ def test_it_is_compiled_once_for_all_batch_sizes(monkeypatch, key):
 def test_the_real_compiler_agrees_and_keeps_its_results_in_our_cache_folder(tmp_path, caplog, monkeypatch):
     # or it tries each instruction set in a process that imports PyTorch
     monkeypatch.setattr("torch._inductor.config.cpp.vec_isa_ok", True)
-    # Only GPUs get a compiled trunk, and the headers for a CPU's vector instructions take g++ most of its time.
-    monkeypatch.setattr("torch._inductor.config.cpp.simdlen", 1)
     net = frozen("hex8_2p")
     assert_same(net, CompiledTrunk(net), 1e-5)
     assert said(caplog) == []
