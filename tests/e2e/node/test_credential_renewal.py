@@ -171,10 +171,11 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
         assert "then run: ringrift-p2p tokens use TOKEN" in (cluster.folder / f"{name}.log").read_text()
 
 
-def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster):
+def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, monkeypatch):
     ca, folder = IssuedCertificate("ca"), cluster.folder
     cluster.trust = ssl.create_default_context(cadata=ca.pem)
-    variables = {"SSL_CERT_FILE": str(IssuedCertificate("previous ca").mount(folder / "ca")[0])}
+    # With this variable the server starts fresh. A forked worker would not inherit SIGHUP as blocked.
+    monkeypatch.setenv("SSL_CERT_FILE", str(IssuedCertificate("previous ca").mount(folder / "ca")[0]))
     cert, key = IssuedCertificate("a", ca, days=3).mount(folder / "tls-a")
     mount_secret(folder, {"callers": f"site {OLD['admin']}", "cluster": OLD["cluster"]})
 
@@ -182,12 +183,11 @@ def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster):
         return str(cluster.request("a", path="/health").get("problems"))
 
     with RecordedNode({}, tls=IssuedCertificate("node", ca).mount(folder / "node")) as node:
-        command = [
+        cluster.processes["a"] = subprocess.Popen([
             sys.executable, "-c", "from p2p.cli.main import main; main()", "serve", "--port", str(cluster.ports["a"]),
             "--workers", "1", "--tls-cert", cert, "--tls-key", key, "--tokens", folder / "callers",
             "--follow", node.url, "--cluster-token-file", folder / "cluster",
-        ]  # fmt: skip
-        cluster.processes["a"] = subprocess.Popen([sys.executable, *build_fork_arguments(command, variables)])
+        ])  # fmt: skip
         cluster.until(lambda _: "TLS certificate expires" in problems() and "not trusted" in problems())
         before = process_ids(cluster)
         mount_secret(key.parent, {cert.name: cert.read_text(), key.name: ca.key_pem})
