@@ -2,7 +2,7 @@
 
 The fork server starts such processes fresh, which costs seconds of imports for each. Here a fork sets the variables
 itself, and then runs the program. That suits variables which the program reads as it runs, not as it is imported.
-Without a fork server, the program starts fresh.
+Forked children do not inherit blocked signals. Without a fork server, the program starts fresh.
 """
 
 import json
@@ -27,14 +27,15 @@ def _run_in_this_fork(command: list[str]) -> None:
     run_and_exit(parse_program(command))
 
 
-def main(variables: str, *command: str) -> None:
-    os.environ.update(json.loads(variables))
+def run_python_program(command: list[str]) -> None:
+    """Like `os.execv`, but a fork keeps the modules that it has loaded."""
     is_fork = "tests.forkserver.preload" in sys.modules
     if is_fork:
-        _run_in_this_fork(list(command))
+        _run_in_this_fork(command)
     else:
         os.execv(command[0], command)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    os.environ.update(json.loads(sys.argv[1]))
+    run_python_program(sys.argv[2:])

@@ -11,6 +11,9 @@ import sys
 from functools import cache
 from pathlib import Path
 
+from tests.e2e.programs.in_namespaces import join_namespaces
+from tests.support.nodes.prepared_fork import run_python_program
+
 GROUPS = Path("/sys/fs/cgroup")
 MEMORY_BYTES = 2 << 30
 USED_BYTES = 1_900_000_000
@@ -75,17 +78,7 @@ def _mount_fake_cgroups(kind: str) -> None:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] != "--inside":
-        os.execvp(
-            "unshare",
-            [
-                *_unshare_command(),
-                sys.executable,
-                "-m",
-                "tests.support.system.fake_container",
-                "--inside",
-                *sys.argv[1:],
-            ],
-        )
-    _mount_fake_cgroups(sys.argv[2])
-    os.execv(sys.executable, [sys.executable, *sys.argv[3:]])
+    kind, *arguments = sys.argv[1:]
+    join_namespaces(_unshare_command())
+    _mount_fake_cgroups(kind)
+    run_python_program([sys.executable, *arguments])
