@@ -22,6 +22,7 @@ from tests.fake_gpu.device import Device, Pass, Process
 
 UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
 TICK_MS = 2
+HELD_TICK_MS = 20  # while the clock waits for a process, whose next request ends the tick anyway
 REQUEST_S = 2e-6  # of a core, so that no loop runs without time passing
 LAG_MAX_S = 0.02  # behind real time that the clock may catch up
 
@@ -91,14 +92,15 @@ class SimulatedGpu:
             while not self._stopped.is_set():
                 if not self._real_time:
                     behind_s = max(behind_s, time.monotonic() - device.now - LAG_MAX_S)
-                horizon = self._horizon(time.monotonic() - behind_s)
+                limit = time.monotonic() - behind_s
+                horizon = self._horizon(limit)
                 if self._receive():  # the sender seemed asleep, so the horizon is wrong
                     self._wake()
                     continue
                 device.run(horizon)
                 self._wake()
                 if device.now >= horizon:
-                    self._poll.poll(TICK_MS)
+                    self._poll.poll(HELD_TICK_MS if horizon < limit else TICK_MS)
 
     def _horizon(self, limit: float) -> float:
         """The time up to which no process can launch further work."""
