@@ -21,6 +21,7 @@ from tests.support.nodes.prepared_fork import build_fork_arguments
 from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.support.nodes.recorded_node import RecordedNode
 from tests.support.system.certificates import IssuedCertificate, mount_secret
+from tests.support.system.waiting import wait_until
 from tests.virtual.test_tokens import FAR, ask
 
 OLD = {"admin": "old-admin-token-of-a-test", "cluster": "old-cluster-token-of-a-test"}
@@ -86,11 +87,11 @@ def rotate_under_writes(cluster, old_ca, new_ca, life_s):
             old_ca.mount(cluster.folder / "ca", new_ca)
             for name in "abc":  # issued only now, so that a slow start cannot use up their time
                 renew(cluster, name, expiring := IssuedCertificate(name, old_ca, life_s / DAY_S), sighup=True)
-            cluster.until(lambda _: "TLS certificate expires" in str(cluster.request("c", path="/health")))
+            wait_until(lambda: "TLS certificate expires" in str(cluster.request("c", path="/health")), limit_s=WAIT_S)
             for name in "abc":
                 renew(cluster, name, IssuedCertificate(name, new_ca), sighup=name != "c")
             new_ca.mount(cluster.folder / "ca")
-            cluster.until(lambda _: (datetime.now(UTC) - expiring.expires).total_seconds() > 1)
+            wait_until(lambda: (datetime.now(UTC) - expiring.expires).total_seconds() > 1, limit_s=life_s + WAIT_S)
         finally:
             done.set()
     written = writes.result() | {write(cluster, name) for name in "abc"}
