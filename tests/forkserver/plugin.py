@@ -22,6 +22,8 @@ FORKED = (
     "tests/forkserver/",
     "tests/soak/short_runs.py",
     "tests/unit/commands/test_worker_gpus.py",
+    "tests/unit/jobs/test_torchrun.py::test_all_ranks_stop",
+    "tests/unit/jobs/test_training_job.py",
     "tests/unit/managers/promotion/test_net_importer.py",
     "tests/unit/p2p/api/public/test_games.py",
     "tests/unit/training/loading/test_batch_feed.py",
