@@ -21,7 +21,8 @@ CORES = 16  # as on a rented machine
 )
 def test_the_share_of_the_time_in_which_the_gpu_computes(tmp_path, cores, overrides, full):
     async def run() -> None:
-        async with playing_node(tmp_path, gpu, GAME, {"node.cores": cores, **NO_TRAINING, **overrides}) as pipeline:
+        settings = {"node.cores": cores, **NO_TRAINING, **overrides}
+        async with playing_node(tmp_path, gpu, GAME, settings, program="tests.fake_gpu.gpu_only_job") as pipeline:
             await until(lambda: any(job.device == gpu.uuid for job in pipeline.node.jobs.running.values()), limit_s=300)
             shares = [await busy_share(gpu, SAMPLE_S)]
             while len(shares) < (SAMPLES if full else 12) and shares[-1] < 0.9:
