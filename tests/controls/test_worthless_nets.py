@@ -33,7 +33,9 @@ from tests.support.builders.settings import build_settings
 GAME = "hex8_2p"
 KEY = ConfigKey.parse(GAME)
 EXPERT = expert_net_path(KEY)
-LUCKY_SEED = 4  # these random weights beat the search without a net nine times in ten
+SEED = 4  # with the solver, random weights of both sizes beat the heuristic
+# A net passes these two matchups in few games. They leave the thresholds of the ablations as they are.
+EASY_BASELINES = "promotion: {random_win_rate: 0.3, heuristic_win_rate: 0.3}"
 
 
 def run(job, spec):
@@ -51,10 +53,12 @@ def train_without_learning(folder, parent):
 
 @pytest.fixture(scope="module")
 def nets(tmp_path_factory):
-    lucky = tmp_path_factory.mktemp("nets") / "random.pth"
-    create_net_file(lucky, GAME, None, LUCKY_SEED)
+    folder = tmp_path_factory.mktemp("nets")
+    create_net_file(folder / "random.pth", GAME, "1x16", SEED)
+    create_net_file(folder / "lucky.pth", GAME, "nano", SEED)
     return {
-        "random weights": lucky,
+        "random weights": folder / "random.pth",
+        "lucky weights": folder / "lucky.pth",  # random too, but they beat the search without a net nine times in ten
         "unchanged expert": train_without_learning(tmp_path_factory.mktemp("expert"), EXPERT),
     }
 
@@ -81,11 +85,11 @@ def test_the_bundled_net_passes_a_gauntlet_and_its_games_pass_an_audit(tmp_path)
 
 def test_a_node_refuses_random_weights_even_before_finalization_and_its_folder_stays_readable(tmp_path, nets):
     config = tmp_path / "node.yaml"
-    config.write_text("node: {initial_schema: 2}")
+    config.write_text(f"node: {{initial_schema: 2}}\n{EASY_BASELINES}")
     ringrift = Path(sys.executable).with_name("ringrift")
     promote = [ringrift, "promote", "--config", config, "--data-dir", tmp_path / "node"]
-    for net, code in ((nets["random weights"], 1), (EXPERT, 0)):
-        done = subprocess.run([*promote, "--model", net], capture_output=True, text=True, check=False)
+    for net, games, code in ((nets["random weights"], "26", 1), (EXPERT, "50", 0)):
+        done = subprocess.run([*promote, "--model", net, "--games", games], capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
         assert code == 0 or "solver off" in done.stdout + done.stderr
         assert find_unreadable(tmp_path / "node", "0.4.0") == []
@@ -104,7 +108,7 @@ def rate(folder, net, **more):
 
 
 def test_random_weights_are_rated_far_below_the_bundled_net(tmp_path, nets):
-    rating = rate(tmp_path, nets["random weights"])
+    rating = rate(tmp_path, nets["lucky weights"])
     assert rating["elo"] + rating["margin"] < EXPERT_ELOS[GAME] - 200
     assert rating["vs_bundled"]["high"] < 0.5
     assert rating["fails_no_net_baseline"]
