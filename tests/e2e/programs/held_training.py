@@ -1,7 +1,8 @@
 """`python -m tests.e2e.programs.held_training MODULE ARGUMENT...`: a node, a job or `ringrift` with held runs.
 
 A run holds after the step that the test has set, before saving it. Meanwhile it sends heartbeats and can be stopped.
-So a run of some tens of steps is still under way when the test acts, on a host of any speed.
+So a run of some tens of steps is still under way when the test acts, on a host of any speed. Selfplay mostly rests,
+so a test gives its first node the games for the run.
 """
 
 import os
@@ -16,10 +17,12 @@ from ringrift_core.jobs.ddp import step_rate
 from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
 from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.storage import write_atomic
+from tests.e2e.programs.paced_job import pace_selfplay
 
 HELD = ("-m", "tests.e2e.programs.held_training")
 STEP_FILE = "HELD_STEP_FILE"  # a variable
 POLL_S = 0.05
+SELFPLAY_REST_S = 0.5  # after each tick
 
 
 class Hold:
@@ -59,6 +62,7 @@ def await_helpers(rounds, after_step=DilocoCoordinator.after_step):
 
 
 def install_holds():
+    pace_selfplay(SELFPLAY_REST_S)
     TrainingSession.train_to_end = train_with_holds
     DilocoCoordinator.after_step = await_helpers
     step_rate.REPORT_EVERY_S = 0.0  # a run admits helpers only once it knows its speed

@@ -13,16 +13,18 @@ from managers.machine.node_folder import NodeFolder
 from ringrift_core.training.run_files.migration_archive import read_archive_header
 from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.e2e.programs.held_training import HELD, Hold
+from tests.support.builders.training_shards import give_games
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 from tests.support.system.waiting import wait_until
 
 GAME = "hex8_2p"
+GAMES = 64
 STEPS = 25
 COPIED = 10  # steps of which another node has a copy
 LOST = 5  # further steps before the machine is lost
 COMPUTES = "node.disable_local_tasks=false"
 TRAINS = (
-    f"games=[{GAME}]", "selfplay.bootstrap_games=64", "training.trigger_threshold_games=1000000",
+    f"games=[{GAME}]", f"selfplay.bootstrap_games={GAMES}", "training.trigger_threshold_games=1000000",
     f"training.bootstrap_steps={STEPS}", "training.batch_size=16", "training.save_every=1", "training.passes=1000",
     "training.threads=1", "training.precision=fp32", "jobs.lease_seconds=5", "exchange.interval_seconds=1",
     "selfplay.bootstrap_sims=0",
@@ -36,7 +38,8 @@ def hold(tmp_path, monkeypatch):
 
 @pytest.fixture
 def cluster(tmp_path: Path, hold) -> Iterator[ProcessCluster]:
-    """Node `a` computes nothing; `b` plays and trains."""
+    """Node `a` computes nothing; `b` trains."""
+    give_games(tmp_path / "a", GAMES)
     made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS))
     try:
         made.start("a")

@@ -11,7 +11,8 @@ from ringrift_core.jobs.diloco_coordinator import TIMED_STEPS
 from ringrift_core.storage import walk_files
 from ringrift_core.training.diloco_files import CLOSED_FILE
 from tests.e2e.programs.held_training import HELD, Hold
-from tests.e2e.training.test_moved_training import COMPUTES, TRAINS, journal, lose
+from tests.e2e.training.test_moved_training import COMPUTES, GAMES, TRAINS, journal, lose
+from tests.support.builders.training_shards import give_games
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 STEPS = 220
@@ -32,6 +33,7 @@ def hold(tmp_path, monkeypatch):
 
 @pytest.fixture
 def cluster(tmp_path: Path, hold) -> Iterator[ProcessCluster]:
+    give_games(tmp_path / "a", GAMES)
     made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"), (*HELD, "p2p"))
     try:
         made.start("a")

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import run_training
@@ -34,6 +35,11 @@ def shard(folder: Path, played: Sequence[PlayedGame] | None = None, *, key: str 
     hour = head.pop("hour", 0)
     head = {"created_at": NOON + timedelta(hours=hour), **head}
     return write_shard(folder, games(key) if played is None else played, shard_metadata(key, **head))
+
+
+def give_games(data_dir: Path, count: int) -> Path:
+    """Put games into the folder of a node before it starts, as if it had just played them."""
+    return shard(NodeFolder(data_dir).shards(KEY), games(count=count), created_at=datetime.now(UTC))
 
 
 def count_samples(*paths: Path) -> int:
