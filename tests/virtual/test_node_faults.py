@@ -7,8 +7,12 @@ import pytest
 
 from managers.log.disk import DiskFolder
 from managers.machine.node_folder import NodeFolder
+from managers.runtime.circuit_breaker import CircuitState
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.join.stored_membership import load_contacts
+from p2p.membership.liveness.gossip_service import RETRY_S
+from p2p.node.cluster_link import FAILURES
+from p2p.transport.client.signed_calls import CallError
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.process_cluster import COMPUTES, is_converged
 from tests.support.system.cli_runner import run_cli
@@ -192,3 +196,43 @@ def test_no_service_gives_up_on_a_full_disk(cluster):
     assert "LocalStateFailing" in {condition.type for condition in cluster.conditions("b")}
     cluster.machines["b"].is_disk_full = False
     cluster.wait(lambda: cluster.call("b", load_contacts(cluster.nodes["b"].link.basics.store)), 20)
+
+
+def start_pair(cluster):
+    cluster.scheduler.timer_slack_s = 0.5
+    cluster.start("a")
+    cluster.until(is_converged)
+    cluster.start("b", "a")
+    cluster.wait(lambda: is_heard(cluster, "b"))
+
+
+def is_heard(cluster, name):
+    observation = cluster.nodes["a"].gossip.member_observations().get(name)
+    return observation is not None and observation.is_alive
+
+
+def test_calls_and_transfers_to_a_node_resume_as_soon_as_it_has_restarted(cluster):
+    start_pair(cluster)
+    cluster.kill("b")
+    leader = cluster.nodes["a"]
+    session = leader.local.state.members["b"].session
+    breakers = (leader.link.calls._breaker, leader.link.file_calls._breaker)
+    for breaker in breakers * FAILURES:
+        breaker.record_failure("b")
+    assert [breaker.circuit("b") for breaker in breakers] == [CircuitState.OPEN] * 2
+    cluster.start("b", "a")
+    cluster.wait(lambda: leader.local.state.members["b"].session > session)
+    assert [breaker.circuit("b") for breaker in breakers] == [CircuitState.CLOSED] * 2
+
+
+def test_gossip_finds_a_restarted_node_whose_own_dials_fail(cluster):
+    start_pair(cluster)
+    cluster.stop("b")  # the protocol itself retries dead members, but not those that have left
+    cluster.wait(lambda: not is_heard(cluster, "b"))
+    cluster.on_node.append(lambda node: cluster.patch.setattr(node.gossip, "_open_socket", fail_to_dial))
+    cluster.start("b", "a")
+    cluster.wait(lambda: is_heard(cluster, "b"), 2 * RETRY_S)
+
+
+async def fail_to_dial(peer):
+    raise CallError(peer, "no response")

@@ -15,6 +15,7 @@ from managers.state.ports import LaunchError
 from managers.state.records.tasks import GauntletOptions, GauntletTask, SelfplayTask
 from p2p.exchange.manifests import ChunkDigestList
 from p2p.exchange.replication import shard_replicator
+from p2p.exchange.retention import shard_retention
 from p2p.exchange.transfer.partial_downloads import PartialFile
 from p2p.file_services import job_inputs
 from ringrift_core.blob_digest import hash_file_chunks
@@ -192,6 +193,22 @@ def test_a_shard_that_lost_a_copy_gets_another_one(tmp_path: Path):
         assert stem in world[other].shards()
 
     run(tmp_path, test)
+
+
+def test_a_shard_that_retention_has_deleted_is_not_fetched_again(tmp_path: Path, monkeypatch):
+    async def test(world: ExchangeCluster) -> None:
+        world["n1"].make(1)
+        recent = world["n1"].make(2)
+        assert await world.look("n2") == 2
+        await shard_retention.ShardRetention(world["n2"].exchange).run_pass()
+        assert world["n2"].shards() == {recent}
+        newest = world["n1"].make(3)
+        await world.look("n2")
+        assert world["n2"].shards() == {recent, newest}
+
+    monkeypatch.setattr(shard_retention, "disk_shortage_bytes", lambda _node: 1)
+    monkeypatch.setattr(shard_retention, "replay_window_size", lambda _samples: 1)
+    run(tmp_path, test, ("n1", "n2"))
 
 
 def test_the_newest_shards_that_fit_are_kept_and_none_is_removed_while_a_training_reads(tmp_path: Path):

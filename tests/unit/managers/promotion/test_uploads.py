@@ -9,6 +9,7 @@ from managers.promotion.net_importer import NetImporter
 from managers.promotion.uploads import IDLE_S, UPLOADS_MAX, UploadStore
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.storage import write_atomic
 from tests.support.nodes.process_cluster import is_converged
 from tests.support.virtual.cluster import virtual_cluster
 from tests.support.virtual.machines import FREE_BYTES
@@ -65,3 +66,18 @@ def test_a_node_refuses_an_upload_that_would_cross_its_disk_floor(tmp_path):
         cluster.until(is_converged)
         assert "disk is too full" in str(upload(600 * 10**6))
         assert "id" in upload(400 * 10**6)
+
+
+def test_a_net_that_the_node_has_needs_no_transfer_unless_its_file_is_damaged(tmp_path):
+    def count_received_bytes():
+        body = {"filename": "net.pth", "size_bytes": 1000, "sha256": sha256}
+        return cluster.request("a", "POST", "/admin/uploads", body)["received_bytes"]
+
+    with virtual_cluster(tmp_path) as cluster:
+        cluster.start("a")
+        cluster.until(is_converged)
+        folder = cluster.nodes["a"].local.folder
+        sha256 = cluster.jobs.register_net(folder, "hex8_2p").sha256
+        assert count_received_bytes() == 1000
+        write_atomic(folder.net(sha256), b"damaged")
+        assert count_received_bytes() == 0
