@@ -33,7 +33,7 @@ FORKED = (
 # Exceptions. The first two start a cluster and a loop as users do; the others observe imports, threads or /proc.
 FRESH = (
     "tests/e2e/cluster/test_three_nodes.py::test_a_cluster_of_one_grows",
-    "tests/e2e/jobs/test_loop_command.py",
+    "tests/e2e/jobs/test_loop_command.py::test_a_loop_is_run",
     "tests/e2e/jobs/test_fork_server.py",
     "tests/e2e/jobs/test_launcher.py",
     "tests/e2e/jobs/test_one_thread.py",
