@@ -6,7 +6,6 @@ For tests in which selfplay only has to be under way. It reports and stops as us
 import sys
 import time
 
-from ringrift_core.jobs.__main__ import main
 from ringrift_core.selfplay.game_loop import Selfplay
 
 PACED_JOB = (sys.executable, "-m", "tests.e2e.programs.paced_job")
@@ -25,5 +24,7 @@ def pace_selfplay(rest_s=REST_S):
 
 
 if __name__ == "__main__":
+    from ringrift_core.jobs.__main__ import main  # importers may run this module through runpy
+
     pace_selfplay()
     sys.exit(main())

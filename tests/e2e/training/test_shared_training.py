@@ -13,7 +13,7 @@ from ringrift_core.training.diloco_files import CLOSED_FILE
 from tests.e2e.programs.held_training import HELD, Hold
 from tests.e2e.training.test_moved_training import COMPUTES, GAMES, TRAINS, journal, lose
 from tests.support.builders.training_shards import give_games
-from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 
 STEPS = 220
 LOST_AT = 100  # after three rounds
@@ -33,13 +33,14 @@ def hold(tmp_path, monkeypatch):
 
 @pytest.fixture
 def cluster(tmp_path: Path, hold) -> Iterator[ProcessCluster]:
-    give_games(tmp_path / "a", GAMES)
     made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"), (*HELD, "p2p"))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
         made.start("b", "a")
         made.start("c", "a")
+        made.until(is_converged)
+        give_games(tmp_path / "a", GAMES)  # only now, because a run keeps the number of machines that it first finds
         yield made
     finally:
         made.end()
