@@ -54,6 +54,7 @@ class Page:
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self.errors: list[str] = []
+        self._ignored: list[str] = []
         self._socket = socket
         self._responses: dict[int, asyncio.Future[dict]] = {}
         self._number = 0
@@ -72,7 +73,14 @@ class Page:
                 )
             elif found["method"] == "Log.entryAdded" and found["params"]["entry"]["level"] == "error":
                 entry = found["params"]["entry"]
-                self.errors.append(f"{entry['text']} {entry.get('url', '')}")
+                error = f"{entry['text']} {entry.get('url', '')}"
+                if not any(text in error for text in self._ignored):
+                    self.errors.append(error)
+
+    def ignore_errors(self, text: str) -> None:
+        """Drop the failed requests whose message contains a text, also later ones: the page polls at its own pace."""
+        self._ignored.append(text)
+        self.errors = [error for error in self.errors if text not in error]
 
     async def call(self, method: str, **arguments: object) -> dict:
         """Call a method of the protocol."""

@@ -238,7 +238,7 @@ def test_old_missing_and_refused_answers_are_said():
         for prepared.cluster, place, text in cases:
             await page.open(f"{prepared.url}#{place}")
             await page.until(f"document.body.innerText.includes('{text}')")
-        page.errors = [it for it in page.errors if "status of 503" not in it]
+        page.ignore_errors("status of 503")
         prepared.cluster = FakeCluster()
         await page.open(f"{prepared.url}#overview")
         await page.until("document.querySelector('.game')")
@@ -249,7 +249,7 @@ def test_old_missing_and_refused_answers_are_said():
         assert await page.js("document.querySelector('.game h3').innerText") == "hex8_2p", (
             "what is known stays in sight"
         )
-        page.errors = [it for it in page.errors if "net::ERR" not in it]
+        page.ignore_errors("net::ERR")
 
     browse(use)
 
@@ -272,7 +272,7 @@ def test_a_running_game_that_ends_breaks_no_view():
         prepared.changed = gone
         await go(page, "games")
         await page.until("/Play from here/.test(document.querySelector('.middle')?.innerText)")  # a recorded one
-        page.errors = [it for it in page.errors if "status of 404" not in it]
+        page.ignore_errors("status of 404")
 
     browse(use)
 

@@ -216,6 +216,6 @@ def test_a_failing_node_is_not_called_live_and_still_shows_its_games():
         prepared.cluster = FakeCluster(state="failing")
         await page.open(f"{prepared.url}#games")
         await page.until(f"document.querySelector('.middle .board') && {shows('node is failing', 'header')}")
-        page.errors = [it for it in page.errors if "status of 503" not in it]
+        page.ignore_errors("status of 503")
 
     browse(use)

@@ -49,7 +49,8 @@ async def check_old_net(page, net):
     await page.click(f"document.querySelector('.net-name a[href$=\"{net.sha256}\"]')")
     await page.until(f"document.querySelector('h1').innerText.includes('{net.sha256[:4]}')")
     await wait_for_text(page, "This is not known here")
-    assert "/gate" in page.errors.pop()
+    assert "/gate" in page.errors[-1]
+    page.ignore_errors("/gate")
 
 
 async def check_experiments_on_a_phone(page):

@@ -205,7 +205,7 @@ def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cl
         saved = tmp_path / f"{GAME}-v0-{file_sha256(path)[:12]}.pth"
         await asyncio.to_thread(wait_until, lambda: file_sha256(saved) == file_sha256(path), "the download")
         await check_rights(page, url, file_sha256(path))
-        page.errors[:] = [error for error in page.errors if "responded with a status" not in error]
+        page.ignore_errors("responded with a status")
 
     with proxy("nginx", cluster, tmp_path) as url:
         browse(use)

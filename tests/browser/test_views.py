@@ -131,6 +131,6 @@ def test_a_small_cluster_claims_nothing_that_it_does_not_know():
         await page.until(f"document.querySelector('.banner') || (() => {LATER})()")
         await shows(page, "The node may have stopped")
         assert "Training continues" not in await page.js(MAIN)
-        page.errors = [it for it in page.errors if "net::ERR" not in it]
+        page.ignore_errors("net::ERR")
 
     browse(use)
