@@ -56,6 +56,8 @@ def visible_children(process, recursive=False):
 class ForkClient:
     """The connection to a server, which must be a descendant of this process."""
 
+    installed = None  # the client of this process; a fork begins with one
+
     def __init__(self, connection):
         self._connection = connection
         self._conditions = startup_conditions(os.environ)
@@ -63,6 +65,7 @@ class ForkClient:
         self.is_enabled = True
 
     def install(self):
+        ForkClient.installed = self
         subprocess._fork_exec = self._fork_exec
         subprocess._USE_POSIX_SPAWN = False
         psutil.Process.children = visible_children

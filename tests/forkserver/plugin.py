@@ -47,37 +47,45 @@ COST_LINE = "tests/forkserver/preload.py::preload"  # in the table of costs, so 
 
 
 class ForkServerPlugin:
-    """Starts the server before the first test that uses it."""
+    """Starts the server before the workers of pytest-xdist, or else before the first test that uses it."""
 
     def __init__(self, meter):
         self._meter = meter
-        self._client = None
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_setupnodes(self, config):
+        """The workers are forks too, so the project is imported once instead of twice in each of them."""
+        self._start_server(config)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item):
         is_forked = item.nodeid.startswith(FORKED) and not item.nodeid.startswith(FRESH)
-        if is_forked and not self._client:
-            with self._meter.measure(COST_LINE) if self._meter else nullcontext():
-                self._start_server(item.config)
-        if self._client:
-            self._client.is_enabled = is_forked
+        if is_forked and not ForkClient.installed:
+            self._start_server(item.config)
+        if ForkClient.installed:
+            ForkClient.installed.is_enabled = is_forked
         return (yield)
 
     def _start_server(self, config):
-        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        with theirs:
-            server = subprocess.Popen(
-                [sys.executable, "-m", "tests.forkserver.server", str(theirs.fileno())],
-                cwd=ROOT,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
-                process_group=0,
-            )
-        config.add_cleanup(server.wait)
-        config.add_cleanup(server.kill)
-        config.add_cleanup(ours.close)
-        if not ours.recv(16):
-            pytest.exit("the fork server could not import the project; see above, or pass --fresh-processes")
-        self._client = ForkClient(ours)
-        self._client.install()
+        with self._meter.measure(COST_LINE) if self._meter else nullcontext():
+            connect_to_new_server(config).install()
+
+
+def connect_to_new_server(config):
+    """Start a server that lives until pytest ends, and wait until it has imported everything."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        server = subprocess.Popen(
+            [sys.executable, "-m", "tests.forkserver.server", str(theirs.fileno())],
+            cwd=ROOT,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            pass_fds=[theirs.fileno()],
+            process_group=0,
+        )
+    config.add_cleanup(server.wait)
+    config.add_cleanup(server.kill)
+    config.add_cleanup(ours.close)
+    if not ours.recv(16):
+        pytest.exit("the fork server could not import the project; see above, or pass --fresh-processes")
+    return ForkClient(ours)

@@ -6,6 +6,7 @@ import pkgutil
 import secrets
 import sys
 import tempfile
+import warnings
 from importlib import import_module
 
 from ringrift_core.jobs.preloading import load_cached_kernels, refresh_libraries
@@ -15,12 +16,20 @@ RARELY_USED = ("__main__", "onnx")
 LAZY_IMPORTS = ("torch.distributed.run", "torch._dynamo")  # DistributedDataParallel imports the compiler
 
 
-def preload():
-    gc.disable()
+def import_project():
+    """As under pytest, a warning is an error. Unlike `catch_warnings`, this keeps the filters that libraries add."""
+    warnings.simplefilter("error")
+    strict_filter = warnings.filters[0]
     for package in PACKAGES:
         for module in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             if not any(part in module.name for part in RARELY_USED):
                 import_module(module.name)
+    warnings.filters.remove(strict_filter)
+
+
+def preload():
+    gc.disable()
+    import_project()
     for name in LAZY_IMPORTS:
         import_module(name)
     load_cached_kernels()

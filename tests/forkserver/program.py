@@ -9,6 +9,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
 
+from execnet.gateway_io import popen_bootstrapline
+
 from managers.jobs.fork_server.linux import run_exit_handlers
 
 SCRIPTS = frozenset(str(Path(sys.executable).with_name(name)) for name in ("ringrift", "ringrift-p2p"))
@@ -26,6 +28,8 @@ def parse_program(words):
     """None for other programs, for other options of Python, and for code that gains nothing from a fork."""
     if words[0] in SCRIPTS:
         return Program("", words[0], words[1:], imports_from_cwd=False)
+    if words == [sys.executable, "-u", "-c", popen_bootstrapline]:  # a worker of pytest-xdist
+        return Program("-c", popen_bootstrapline, [], imports_from_cwd=True)
     has_safe_path = words[1:2] == ["-P"]
     match words[2:] if has_safe_path else words[1:]:
         case ["-m" | "-c" as option, source, *rest] if words[0] == sys.executable and PRELOADED_NAME.search(source):
