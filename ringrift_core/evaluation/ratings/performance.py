@@ -109,16 +109,13 @@ def _nearest_opponents(opponents: Mapping[str, EloEstimate], elo: float) -> list
 
 def _likeliest_elo(scores: Sequence[Score]) -> float:
     """Return the Elo at which the expected wins equal the actual wins."""
-    games = sum(score.games for score in scores)
+    counts = [score.games for score in scores]
+    games = sum(counts)
     # Count at least half a win and half a loss, which keeps the result finite.
     wins = min(max(sum(score.wins for score in scores), 0.5), games - 0.5)
 
-    # The root search calls `surplus` many times, so the properties are read only once.
-    matches = [(score.games, score.opponent.elo, score.players) for score in scores]
-
     def surplus(elo: float) -> float:
-        expected_wins = [count * elo_to_win_rate(elo - other_elo, players) for count, other_elo, players in matches]
-        return sum(expected_wins) - wins
+        return sum(count * score.expected_share(elo) for count, score in zip(counts, scores, strict=True)) - wins
 
     elos = [score.opponent.elo for score in scores]
     return float(brentq(surplus, min(elos) - SEARCH_RANGE_ELO, max(elos) + SEARCH_RANGE_ELO))
