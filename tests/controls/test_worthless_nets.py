@@ -103,12 +103,12 @@ def test_a_run_that_learns_nothing_does_not_replace_its_parent(tmp_path, nets):
 
 
 def rate(folder, net, **more):
-    spec = specs.RatingSpec(kind="rating", game=GAME, model=net, out=folder, work=folder, seed=1, games=16, **more)
+    spec = specs.RatingSpec(kind="rating", game=GAME, model=net, out=folder, work=folder, seed=1, **more)
     return run(run_rating, spec)
 
 
 def test_random_weights_are_rated_far_below_the_bundled_net(tmp_path, nets):
-    rating = rate(tmp_path, nets["lucky weights"])
+    rating = rate(tmp_path, nets["lucky weights"], games=16)
     assert rating["elo"] + rating["margin"] < EXPERT_ELOS[GAME] - 200
     assert rating["vs_bundled"]["high"] < 0.5
     assert rating["fails_no_net_baseline"]
@@ -117,7 +117,7 @@ def test_random_weights_are_rated_far_below_the_bundled_net(tmp_path, nets):
 def test_a_run_that_learns_nothing_gains_no_elo(tmp_path, nets, monkeypatch):
     # The test of a node has the bundled net play the other ablation, whose games are slow.
     monkeypatch.setattr("ringrift_core.evaluation.gate.gauntlet.ablation_roles", lambda _: [OpponentRole.NO_SOLVER])
-    rating = rate(tmp_path, nets["unchanged expert"])
+    rating = rate(tmp_path, nets["unchanged expert"], games=32, quick=True)
     assert abs(rating["elo"] - EXPERT_ELOS[GAME]) < 1.5 * rating["margin"]
     assert not rating["fails_no_net_baseline"]
 
