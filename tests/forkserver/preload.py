@@ -1,5 +1,6 @@
 """What the server imports, and the state from those imports that forks must not share."""
 
+import ctypes
 import gc
 import os
 import pkgutil
@@ -7,13 +8,19 @@ import secrets
 import sys
 import tempfile
 import warnings
+import weakref
 from importlib import import_module
+from pathlib import Path
 
+from managers.jobs.fork_server.linux import LIBC
+from ringrift_core.config.settings_catalog import all_settings
 from ringrift_core.jobs.preloading import load_cached_kernels, refresh_libraries
 
 PACKAGES = ("ringrift_core", "managers", "p2p")
 RARELY_USED = ("__main__", "onnx")
-LAZY_IMPORTS = ("torch.distributed.run", "torch._dynamo")  # DistributedDataParallel imports the compiler
+# DistributedDataParallel imports the compiler
+LAZY_IMPORTS = ("torch.distributed.run", "torch._dynamo", "typer.rich_utils")
+MADV_COLLAPSE = 25
 
 
 def import_project():
@@ -27,14 +34,27 @@ def import_project():
     warnings.filters.remove(strict_filter)
 
 
+def use_huge_pages():
+    """A fork copies the page tables, which is most of its cost. A kernel that refuses only leaves forks slower."""
+    for line in Path("/proc/self/maps").read_text().splitlines():
+        addresses, permissions, _offset, _device, inode, *_ = line.split()
+        if permissions == "rw-p" and inode == "0":
+            start, end = (int(address, 16) for address in addresses.split("-"))
+            LIBC.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), MADV_COLLAPSE)
+
+
 def preload():
     gc.disable()
     import_project()
     for name in LAZY_IMPORTS:
         import_module(name)
     load_cached_kernels()
+    all_settings()  # fills a cache that nearly every command needs
+    for finalizer in list(weakref.finalize._registry):  # or each fork would unregister PyTorch's operators as it exits
+        finalizer.atexit = False
     gc.freeze()
     gc.enable()
+    use_huge_pages()
     # The hook of tests/quick_exit would count all frozen objects in each fork.
     sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder).__module__ != "sitecustomize"]
 
