@@ -26,7 +26,7 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from p2p.transport.socket_path import read_socket_record
 from ringrift_core.registry.model_files import file_sha256
-from tests.e2e.programs.in_namespaces import python_in_namespaces
+from tests.forkserver.prepared import build_fork_arguments
 from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
 from tests.support.system.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
@@ -73,9 +73,12 @@ class ServerCluster(ProcessCluster):
         """A life of a node; `peers` are not said one by one: each is told the whole list."""
         assert not peers
         on_host = [str(HOSTS), "exec", name]
-        python = python_in_namespaces(on_host) if self.joins_hosts else [*on_host, sys.executable]
-        words = [*python, *(module or self.module), "--host", "0.0.0.0"]
-        words += ["--data-dir", str(self.folder / name)]
+        program = [sys.executable, *(module or self.module)]
+        if self.joins_hosts:
+            words = [sys.executable, *build_fork_arguments(program, wrapper=on_host)]
+        else:
+            words = [*on_host, *program]
+        words += ["--host", "0.0.0.0", "--data-dir", str(self.folder / name)]
         words += ["--peers", ",".join(self.addresses)] if self.addresses else []
         settings = {setting.partition("=")[0]: setting for setting in (*self.settings, *own)}
         words += [word for setting in settings.values() for word in ("--set", setting)]

@@ -1,6 +1,5 @@
 """A laptop behind NAT, which nobody can dial, works like the other nodes of its cluster."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +9,6 @@ from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.killer.cluster import learning_settings
 from tests.soak.servers import GAME, ServerCluster, crown, require_hosts, servers, voting
-from tests.support.nodes.prepared_fork import build_fork_arguments
 from tests.support.nodes.process_cluster import JsonResponse
 from tests.support.system.skips import slow
 
@@ -24,7 +22,7 @@ def cluster(tmp_path: Path) -> Iterator[ServerCluster]:
     with servers(tmp_path, {**dict.fromkeys("abc", "public"), "l": "nat"}) as made:
         made.settings = [*learning_settings(), "node.disable_local_tasks=true"]
         made.joins_hosts = True
-        made.module = build_fork_arguments([sys.executable, "-m", "tests.soak.programs.easy_gate_node"], {})
+        made.module = ("-m", "tests.soak.programs.easy_gate_node")
         for name in "abc":
             made.start(name)
         made.until(voting)

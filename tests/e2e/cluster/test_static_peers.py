@@ -1,17 +1,14 @@
 """Three servers that know each other by address alone are a cluster, and outlive their leader."""
 
-import sys
 from pathlib import Path
 
 from tests.soak.servers import healthy, outlive_the_leader, require_hosts, servers
-from tests.support.nodes.prepared_fork import build_fork_arguments
 
 
 def test_three_servers_by_address_are_three_healthy_voters_and_outlive_their_leader(tmp_path: Path):
     require_hosts()
     with servers(tmp_path) as cluster:
         cluster.joins_hosts = True
-        cluster.module = build_fork_arguments([sys.executable, *cluster.module], {})
         for name in "cab":
             cluster.start(name)
         found = cluster.until(healthy)

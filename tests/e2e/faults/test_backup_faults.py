@@ -12,7 +12,7 @@ import pytest
 from p2p.backup.restore import build_new_cluster_state
 from p2p.backup.verify import read_verified_contents, verify_backup
 from ringrift_core.errors import StorageError
-from tests.e2e.programs.in_namespaces import python_in_namespaces
+from tests.forkserver.prepared import build_fork_arguments
 from tests.soak.backups import check_backups
 from tests.support.nodes.file_holder import write_fake_shard
 from tests.support.system.fake_container import _unshare_command, require_mount_namespace
@@ -29,8 +29,9 @@ def test_a_backup_that_is_killed_at_any_write_leaves_a_usable_one(tmp_path: Path
 
 def test_a_full_or_unmounted_drive_fails_the_backup_and_keeps_the_previous_one(tmp_path: Path):
     require_mount_namespace()
-    python = python_in_namespaces(_unshare_command())
-    subprocess.run([*python, "-m", __spec__.name, "break_drive", tmp_path], check=True, timeout=300)
+    program = [sys.executable, "-m", __spec__.name, "break_drive", tmp_path]
+    arguments = build_fork_arguments(program, wrapper=_unshare_command())
+    subprocess.run([sys.executable, *arguments], check=True, timeout=300)
 
 
 def is_killed(source: Source, sync_number: int) -> bool:

@@ -10,7 +10,7 @@ from tests.support.builders.training_shards import give_games
 from tests.support.system.ddp_checks import compare_with_one_process, record_steps
 from tests.support.system.waiting import wait_until
 
-NODE = ("-m", "tests.forkserver", *HELD, "p2p")
+NODE = (*HELD, "p2p")
 GAMES = 64
 SETTINGS = (*SMALL, "training.bootstrap_steps=40", "selfplay.bootstrap_sims=0", f"selfplay.bootstrap_games={GAMES}")
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 from benchmarks.serve_process import RINGRIFT, ServeProcess
-from tests.support.nodes.prepared_fork import build_fork_arguments
+from tests.forkserver.prepared import build_fork_arguments
 
 
 class ForkedServeProcess(ServeProcess):

@@ -11,8 +11,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from tests.e2e.programs.in_namespaces import join_namespaces
-from tests.support.nodes.prepared_fork import run_python_program
+from tests.forkserver.prepared import join_namespaces, run_python_program
 
 GROUPS = Path("/sys/fs/cgroup")
 MEMORY_BYTES = 2 << 30
