@@ -25,10 +25,12 @@ FORKED = (
     "tests/unit/jobs/test_torchrun.py::test_all_ranks_stop",
     "tests/unit/jobs/test_training_job.py",
     "tests/unit/managers/promotion/test_net_importer.py",
+    "tests/unit/managers/promotion/test_warm_start.py",
     "tests/unit/p2p/api/public/test_games.py",
     "tests/unit/training/loading/test_batch_feed.py",
     "tests/unit/training/test_rounds.py",
     "tests/unit/training/test_trainer.py",
+    "tests/virtual/test_peer_lists.py",
 )
 # Exceptions. The first two start a cluster and a loop as users do; the others observe imports, threads or /proc.
 FRESH = (
