@@ -12,6 +12,9 @@ from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.play.recorded_game import read_game
+from ringrift_core.play.recorder import GameRecorder
+from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.players.baselines import GreedyPlayer, Player, RandomPlayer
 from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.match_fixtures import IllegalMovePlayer
@@ -177,3 +180,15 @@ def test_a_match_is_stored_with_all_that_is_known():
             "plies": played.plies,
             "decisions": played.decisions,
         }
+
+
+def test_the_first_game_is_recorded_with_the_results_of_its_searches(tmp_path):
+    key = ConfigKey.parse("hex8_2p")
+    agents = [load_agent(name, key) for name in ("random:2", "random")]
+    recorder = GameRecorder(tmp_path, 1 << 20, str(key), "gauntlet")
+    recorder.players = [SeatInfo(**dict(agent.identity)) for agent in agents]
+    players = [agent.player(np.random.default_rng(1)) for agent in agents]
+    result = play_match(key, players, random_openings(key, 1, 3, 4), watch=recorder)
+    (game,) = map(read_game, (tmp_path / "gauntlet").iterdir())
+    assert game.end.plies == result.games[0].plies
+    assert 0 < len(game.findings) < len(game.choices)

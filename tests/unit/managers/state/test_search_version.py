@@ -51,3 +51,11 @@ def test_the_step_in_the_ratings_is_neither_undone_nor_counted_as_learning(clust
     cluster.promote(B)
     assert (cluster.learner().current_reign.elo, search_adjusted_elo(cluster.learner())) == (1740, 1540)
     assert queue_canary(cluster).task.search == 2
+
+
+def test_later_ratings_with_the_same_version_leave_the_step_as_it_is(cluster):
+    cluster.do(FinalizeUpgrade(schema_version=2))
+    cluster.complete(cluster.add_candidate(B), gauntlet_outcome(ratings=ratings({A: 1700, B: 1740})))
+    cluster.promote(B)
+    cluster.complete(queue_canary(cluster).id, canary_outcome().model_copy(update={"ratings": ratings({B: 1750})}))
+    assert (cluster.learner().rating(B).elo, cluster.learner().search_gain) == (1750, 200)

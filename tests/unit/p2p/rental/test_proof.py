@@ -158,6 +158,14 @@ def test_machines_that_never_join_end_the_rental_until_a_user_resumes_it():
     cluster.assert_growth()
 
 
+def test_the_time_for_a_step_runs_only_once_a_machine_has_joined():
+    cluster = Rehearsal(trial_minutes=10, start_minutes=20)
+    for host in ("h0", "h1"):
+        cluster.market.hosts[host].start = StartBehavior.HANGS
+    cluster.assert_growth()
+    assert cluster.ledger.bad_hosts.keys() == {"vast/h0", "vast/h1"}
+
+
 def test_single_faulty_hosts_are_replaced():
     cluster = Rehearsal()
     cluster.market.hosts["h0"].start = StartBehavior.FAILS
