@@ -4,6 +4,7 @@ import json
 import socket
 from contextlib import closing
 
+from p2p.membership.liveness.gossip_service import CUT_OFF
 from tests.support.nodes.process_cluster import REQUEST_S
 
 TYPE = "PortUnavailable"
@@ -38,3 +39,15 @@ def test_a_members_condition_reaches_every_view_and_clears(cluster):
     cluster.stop("b")
     cluster.start("b", "a")
     cluster.until(lambda statuses: not any(map(affected, statuses)))
+
+
+def test_a_node_that_loses_all_others_at_once_suspects_its_own_network(cluster):
+    def suspects_itself(node):
+        return any(condition.message == CUT_OFF for condition in cluster.conditions(node))
+
+    cluster.start_voters()
+    cluster.partition("c", "ab")
+    cluster.wait(lambda: suspects_itself("c"))
+    assert not suspects_itself("a")
+    cluster.heal("c")
+    cluster.wait(lambda: not suspects_itself("c"))

@@ -295,3 +295,10 @@ def test_one_low_count_of_rows_between_long_runs_leaves_the_search_as_deep(clust
     run_with(1_800_000)
     cluster.plays(64)
     assert [run_with(rows) for rows in (1_800_000, 1_800_000, 1_000_000, 1_000_000)] == [64, 64, 64, 32]
+
+
+def test_many_runs_of_one_game_do_not_hide_the_speed_of_another(cluster: LearningState):
+    cluster.run(rows=50_000, between_s=600, took_s=30, samples=64_000, game=OTHER_GAME)
+    for _ in range(int(RUN_S / NET_S) + 1):
+        cluster.run(rows=50_000, between_s=60, took_s=30, samples=64_000)
+    assert pace(GAME, OTHER_GAME).learning_speeds(cluster.state).keys() == {GAME, OTHER_GAME}
