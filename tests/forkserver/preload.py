@@ -43,6 +43,12 @@ def use_huge_pages():
             LIBC.madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), MADV_COLLAPSE)
 
 
+def skip_finalizers_at_exit():
+    """Keep each fork from unregistering PyTorch's operators as it exits, which takes a tenth of a second."""
+    for finalizer in list(weakref.finalize._registry):
+        finalizer.atexit = False
+
+
 def preload():
     gc.disable()
     import_project()
@@ -50,8 +56,7 @@ def preload():
         import_module(name)
     load_cached_kernels()
     all_settings()  # fills a cache that nearly every command needs
-    for finalizer in list(weakref.finalize._registry):  # or each fork would unregister PyTorch's operators as it exits
-        finalizer.atexit = False
+    skip_finalizers_at_exit()
     gc.freeze()
     gc.enable()
     use_huge_pages()

@@ -18,7 +18,7 @@ FAST_CPU_S = 0.22  # per case
 FAST_WALL_S = 3.0  # per case; a test that only waits still occupies a worker
 LISTED_CPU_S = 0.2  # a fast function that costs less has no line of its own
 COMPARED_LINES_MIN = 15  # to tell a slower host from slower tests
-BUDGETS_CPU_S = {"fast": 330, "slow": 1570}  # on the host named in docs/measurements.md
+BUDGETS_CPU_S = {"fast": 330, "slow": 1570}  # in the table's seconds; docs/measurements.md relates them to a host
 # Fast whatever they cost, so that `make test` also runs real processes
 SMOKE_TESTS = frozenset(
     {
@@ -108,7 +108,7 @@ def summarize(measurements, slowdown=1.0):
 
 
 def scale_to_table(measurements, table):
-    """Like `summarize`, in the seconds of the table's host. The median line is taken to cost what it did before."""
+    """Like `summarize`, in the table's seconds. The median line is taken to cost what it did before."""
     measured = summarize(measurements)
     known = [name for name in measured.keys() & table.keys() if measured[name].cases == table[name].cases]
     ratios = [measured[name].cpu_s / table[name].cpu_s for name in known if table[name].cpu_s >= LISTED_CPU_S]
