@@ -14,7 +14,7 @@ ifeq ($(MOVED)$(filter clean,$(MAKECMDGOALS)),yes)
 $(error this folder was renamed or moved; remove $(VENV) and run make again)
 endif
 
-.PHONY: demo test test-slow test-fast test-costs check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
+.PHONY: demo test test-slow test-fast test-costs test-mutants check kernels tools javascript-tools system-packages soak-packages bench learn speedup soak soak-short settings-soak experiment-soak backup-soak quiet-soak sync-soak upgrade gpu-sim hosts containers ddp night night-sim rent-soak environments fmt clean
 
 demo: $(VENV)/run.stamp  ## three nodes on this machine until each has a champion, in a terminal until Ctrl-C; continues where it was stopped
 	$(BIN)/ringrift-p2p up --nodes 3 --profile demo --until-champion --stay --minutes 60 --data-dir $(OUT)/demo
@@ -36,6 +36,15 @@ test-costs: $(VENV)/dev.stamp kernels tools  ## measure the test files in FILES,
 	rm -f $(OUT)/costs.jsonl
 	$(PYTEST) --cost-log=$(OUT)/costs.jsonl -k 'not every_file_is_measured and not tier_fits_its_budget' $(if $(FILES),$(FILES) $(CALIBRATION))
 	$(BIN)/python -m tests.tiers.cost_table $(OUT)/costs.jsonl
+
+test-mutants: SOURCES = managers p2p ringrift ringrift_core
+test-mutants: MUTANTS = 300
+test-mutants: SEED = 0
+test-mutants: $(VENV)/dev.stamp kernels tools  ## plant random bugs in SOURCES, and list those that the fast tests in FILES, or all, miss
+	@sh tests/mutation/sandbox.sh true
+	$(PYTEST) --tier=fast --cov --cov-context=test --cov-report= $(FILES)
+	sh tests/mutation/sandbox.sh $(BIN)/python -m pytest -p tests.mutation.plugin -p no:cacheprovider --fresh-processes \
+		--tier=fast $(SOURCES:%=--mutate=%) --mutants=$(MUTANTS) --mutant-seed=$(SEED) $(FILES)
 
 check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
 	$(BIN)/ruff format --check .
