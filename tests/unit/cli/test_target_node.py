@@ -114,6 +114,7 @@ def test_a_hung_node_is_unreachable_for_scripts_but_not_stopped_for_commands(tmp
     client = SocketClient(tmp_path, timeout_s=0.01)
     monkeypatch.setattr(NodeTarget, "client", client)
     path = make_socket_path(tmp_path)
+    path.unlink(missing_ok=True)  # the socket is outside tmp_path, whose name an earlier run may have had
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
         listener.listen()
