@@ -7,12 +7,13 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play import game_review
+from ringrift_core.play import analysis_queue, game_review
 from ringrift_core.play.analysis_queue import WAITING_MAX, AnalysisQueue, MissingAnalysisError
 from ringrift_core.play.engine import PlayEngine
 from ringrift_core.play.game_review import review_game
 from ringrift_core.play.play_sessions import PlayBusyError
 from ringrift_core.play.puzzle_finder import find_puzzles
+from ringrift_core.play.schemas import ReviewResponse
 
 GAME = "hex8_2p"
 THINKER = PlayEngine(np.random.default_rng(0))
@@ -80,3 +81,26 @@ def test_studies_wait_in_a_bounded_queue_and_one_that_fails_can_be_begun_again()
         studies.poll("review", "0")
     with pytest.raises(MissingAnalysisError):
         studies.poll("review", "0")
+
+
+def test_progress_can_be_polled_while_an_analysis_runs(monkeypatch):
+    def report_and_exit(_key, _plies, _engine, report):
+        report(0.25)
+        raise SystemExit
+
+    monkeypatch.setitem(analysis_queue.KINDS, "review", (report_and_exit, ReviewResponse))
+    queue = AnalysisQueue(THINKER)
+    queue.enqueue("review", "a", GAME, [])
+    with pytest.raises(SystemExit):
+        queue.run()
+    assert queue.poll("review", "a").progress == 0.25
+
+
+def test_a_full_cache_drops_the_oldest_analysis(monkeypatch):
+    monkeypatch.setattr(analysis_queue, "CACHED_MAX", 1)
+    queue = AnalysisQueue(THINKER)
+    queue.enqueue("review", "old", GAME, [])
+    queue.enqueue("review", "new", GAME, [])
+    assert queue.poll("review", "new").progress == 0
+    with pytest.raises(MissingAnalysisError):
+        queue.poll("review", "old")

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.play import game_archive as shelf_module
 from ringrift_core.play.game_archive import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.play.game_filter import GamesQuery
@@ -15,7 +16,9 @@ from ringrift_core.play.schemas import GameRow, SeatInfo, format_cursor, paginat
 from ringrift_core.selfplay import shard_merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard_io import read_shard, write_shard
+from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from tests.support.builders.played_games import played_games, shard_metadata
+from tests.unit.evaluation.match_fixtures import stored_match
 
 STEM = "0123456789abcdef"
 
@@ -201,3 +204,36 @@ def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path
         (folder / f"{part.stem}.npz").unlink()
         (folder / f"{part.stem}.json").unlink()
     assert {game: shelf.replay_game(game)[1].game.hash() for game in ends} == ends
+
+
+def test_the_games_of_a_match_are_listed_and_replayed_with_rotated_seats(tmp_path):
+    match = stored_match("hex8_3p", 1)
+    stem = write_match(tmp_path / "results" / "hex8_3p", match).stem
+    archive = shelf_in(tmp_path)
+    rows = archive.list_games(GamesQuery()).games
+    assert [[seat.name for seat in row.seats].index("greedy") for row in rows] == [0, 2, 1]
+    recording = archive.get_recording(f"{stem}.1")
+    assert (recording.winner, len(recording.plies)) == (rows[1].winner, match.games[1].plies)
+    with pytest.raises(MissingGameError):
+        archive.replay_game(f"{stem}.3")
+
+
+def test_a_game_of_a_merged_shard_keeps_its_players_and_win_chances(tmp_path, monkeypatch):
+    monkeypatch.setattr(shard_merge, "PARTS_MAX", 2)
+    monkeypatch.setattr(shard_merge, "PARTS_MIN", 2)
+    folder = tmp_path / "fetched" / "hex8_2p"
+    header = shard_metadata(players=(ShardPlayer("net v7", "a" * 64),) * 2, search={"sims": 32, "search_version": 2})
+    games = {write_shard(folder, [game], header).stem: game for game in played_games("hex8_2p", 3)}
+    (merged,) = shard_merge.merge_folder(folder, datetime(2027, 1, 1, tzinfo=UTC))
+    stem = read_shard(merged).manifest.parts[-1].stem
+    for path in folder.glob(f"{stem}.*"):
+        path.unlink()
+
+    archive = shelf_in(tmp_path)
+    metadata, replay = archive.replay_game(f"{stem}.0")
+    assert {(seat.version, seat.sims, seat.search) for seat in metadata.seats} == {(7, 32, 2)}
+    assert replay.game.hash() == games[stem].ending.hash
+    chances = [choice.findings.values[0] for choice in replay.choices if choice.findings]
+    assert chances == pytest.approx(games[stem].root_values[:, 0], abs=0.01)
+    with pytest.raises(MissingGameError):
+        archive.replay_game(f"{merged.stem}.2")

@@ -1,13 +1,14 @@
 """What the games' process answers while the rules are compiled, and when something fails."""
 
 import json
+from io import BufferedWriter, BytesIO
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ringrift_core.kernel_cache import KernelSet
-from ringrift_core.play.__main__ import PlayRequestHandler
+from ringrift_core.play.__main__ import PlayRequestHandler, serve_requests
 
 
 def room_in(folder: Path) -> PlayRequestHandler:
@@ -40,3 +41,34 @@ def test_a_fault_costs_one_answer_and_not_the_games_in_play(tmp_path: Path, monk
     monkeypatch.setattr(room.sessions, "state", lambda *_: 1 / 0)
     assert asked(room, "state", table="x", first=0)[0] == 500
     assert asked(room, "undo", table="x")[0] == 404
+
+
+def test_each_response_is_sent_at_once_with_its_status_and_length(tmp_path):
+    pipe = BytesIO()
+    with BufferedWriter(pipe) as responses:
+        serve_requests(room_in(tmp_path), BytesIO(b'{"do":"live"}\n{"do":"end","table":"x"}\n'), responses)
+        assert pipe.getvalue() == b'200 12\n{"games":[]}200 15\n{"ended":false}'
+
+
+def test_replays_are_available_as_soon_as_their_kernels_are_compiled(tmp_path, monkeypatch):
+    handler = room_in(tmp_path)
+    handler.missing_kernels = {KernelSet.REPLAY, KernelSet.ALL}
+    statuses = []
+    monkeypatch.setattr("ringrift_core.play.__main__.compile_progress", lambda _part: (7, 21))
+    monkeypatch.setattr(
+        "ringrift_core.play.__main__.ensure_compiled", lambda *_: statuses.append(asked(handler, "live")[0])
+    )
+    handler.compile_kernels()
+    assert statuses == [503, 200]
+    assert asked(handler, "end", table="x")[0] == 200
+
+
+def test_an_analysis_exists_once_its_plies_were_sent(tmp_path):
+    handler = room_in(tmp_path)
+    assert asked(handler, "study", kind="puzzles", game="g")[0] == 404
+    assert asked(handler, "study", kind="puzzles", game="g", key="hex8_2p", plies=[])[0] == 200
+    assert asked(handler, "study", kind="puzzles", game="g") == (200, {"progress": 0, "puzzles": []})
+
+
+def test_an_illegal_ply_is_a_bad_request(tmp_path):
+    assert asked(room_in(tmp_path), "lesson", lesson="place", plies=["P 9,9 1"])[0] == 400

@@ -1,12 +1,26 @@
 """Games between people and computer players."""
 
+import re
 from pathlib import Path
+from queue import Empty, SimpleQueue
+from types import SimpleNamespace
 
 import pytest
 
+from ringrift_core.errors import InvalidArgumentError, StorageError
+from ringrift_core.play import play_sessions
 from ringrift_core.play.annotated_replay import GameReplay, describe_planned_turn
 from ringrift_core.play.game_archive import GameArchive, GameFolders
-from ringrift_core.play.play_sessions import PERSON, GameStateError, PlaySessions, SessionPlayer
+from ringrift_core.play.lesson_attempt import replay_lesson_attempt
+from ringrift_core.play.lessons import find_lesson
+from ringrift_core.play.play_sessions import (
+    PERSON,
+    GameStateError,
+    MissingSessionError,
+    PlayBusyError,
+    PlaySessions,
+    SessionPlayer,
+)
 from ringrift_core.play.schemas import SeatInfo
 from tests.browser.fake_game_routes import RandomSearcher
 
@@ -80,3 +94,131 @@ def test_advice_to_swap_sides_leaves_out_what_the_other_player_does_then():
         tape.play_ply(text)
     swap, place = (tape.game.ids_of(text)[0] for text in ("SW", "P 2,2 1"))
     assert [it.text for it in describe_planned_turn(tape.game, [swap, place])] == ["SW"]
+
+
+class NonBlockingQueue(SimpleQueue):
+    def get(self):
+        return super().get(block=False)
+
+
+@pytest.fixture
+def engine():
+    return RandomSearcher()
+
+
+@pytest.fixture
+def clock():
+    return SimpleNamespace(now=10_000.0)
+
+
+@pytest.fixture
+def sessions(tmp_path, monkeypatch, engine, clock):
+    monkeypatch.setattr(play_sessions, "SimpleQueue", NonBlockingQueue)
+    return PlaySessions("n1", tmp_path, 1 << 20, engine, lambda: clock.now)
+
+
+def run_until_idle(sessions):
+    with pytest.raises(Empty):
+        sessions.run_computer_players()
+
+
+def test_the_person_waits_until_the_computer_has_played_its_whole_turn(sessions, tmp_path):
+    begun = sessions.start_game("hex8_2p", SEATS, [], "")
+    assert (begun.thinking, begun.legal, begun.asks) == (True, (), "random is thinking.")
+    with pytest.raises(GameStateError, match="it is random's turn"):
+        sessions.play(begun.id, "P 0,0 1")
+    run_until_idle(sessions)
+    state = sessions.state(begun.id, 0)
+    assert (state.thinking, state.to_move, state.searched) == (False, 2, True)
+    assert [ply.forced for ply in state.plies] == [False, False, True, True]
+    assert state.changes > begun.changes
+
+    with pytest.raises(GameStateError, match="only finished games"):
+        sessions.save_finished_game(begun.id)
+    sessions.resign(begun.id)
+    saved = sessions.save_finished_game(begun.id)
+    assert sessions.save_finished_game(begun.id) == saved
+    archive = GameArchive(GameFolders("n1", *[tmp_path] * 4), lambda: 0.0)
+    assert archive.get_recording(saved.id).plies == state.plies
+
+
+def start_and_play_a_turn(sessions):
+    session = sessions.start_game("hex8_2p", SEATS[::-1], [], "").id
+    sessions.play(session, "P 0,0 1")
+    sessions.play(session, "M 0,0>1,0")
+    return session
+
+
+def test_a_move_is_dropped_if_the_turn_was_taken_back_during_its_search(sessions, engine):
+    session = start_and_play_a_turn(sessions)
+
+    def take_back_and_choose(*arguments, **options):
+        sessions.undo_last_turn(session)
+        return RandomSearcher().choose_move(*arguments, **options)
+
+    engine.choose_move = take_back_and_choose
+    run_until_idle(sessions)
+    assert sessions.state(session, 0).plies == ()
+
+
+@pytest.mark.parametrize("cancel", [PlaySessions.discard_session, PlaySessions.undo_last_turn])
+def test_a_queued_move_that_is_no_longer_needed_is_not_searched(sessions, engine, cancel):
+    engine.choose_move = lambda *_arguments, **_options: pytest.fail("a search was started")
+    cancel(sessions, start_and_play_a_turn(sessions))
+    run_until_idle(sessions)
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"), [(MemoryError(), "not enough memory"), (StorageError("no net"), "no net")]
+)
+def test_the_person_learns_why_the_computer_cannot_play(sessions, engine, error, reason):
+    def fail(*_arguments, **_options):
+        raise error
+
+    engine.choose_move = fail
+    session = start_and_play_a_turn(sessions)
+    run_until_idle(sessions)
+    with pytest.raises(StorageError, match=f"random cannot play: {reason}"):
+        sessions.state(session, 0)
+
+
+def test_a_full_node_replaces_only_the_game_that_has_been_idle_for_long(sessions, clock, monkeypatch):
+    monkeypatch.setattr(play_sessions, "SESSIONS_MAX", 2)
+    active = sessions.start_game("hex8_2p", SEATS, [], "").id
+    idle = sessions.start_game("hex8_2p", SEATS, [], "").id
+    with pytest.raises(PlayBusyError):
+        sessions.start_game("hex8_2p", SEATS, [], "")
+    clock.now += play_sessions.IDLE_TIMEOUT_S
+    sessions.state(active, 0)
+    sessions.start_game("hex8_2p", SEATS, [], "")
+    assert sessions.state(active, 0).id == active
+    with pytest.raises(MissingSessionError):
+        sessions.state(idle, 0)
+
+
+def test_a_game_needs_a_player_for_each_seat(sessions):
+    with pytest.raises(InvalidArgumentError, match="3 seats, not 2"):
+        sessions.start_game("hex8_3p", SEATS, [], "")
+
+
+def test_a_continued_game_begins_at_the_next_choice_which_can_be_undone(sessions):
+    begun = sessions.start_game("hex8_2p", SEATS, ["P 0,0 1", "M 0,0>1,0"], "")
+    assert (begun.to_move, len(begun.plies)) == (2, 4)
+    assert sessions.play(begun.id, "P 2,2 1").may_undo
+    assert sessions.undo_last_choice(begun.id).legal == begun.legal
+
+
+def test_saving_a_game_enforces_the_size_limit_of_the_folder(tmp_path):
+    sessions = PlaySessions("n1", tmp_path, 0, RandomSearcher(), lambda: 0.0)
+    session = sessions.start_game("hex8_2p", SEATS[::-1], [], "").id
+    sessions.resign(session)
+    sessions.save_finished_game(session)
+    assert list((tmp_path / PERSON).iterdir()) == []
+
+
+@pytest.mark.parametrize("lesson", ["place", "capture", "long-line", "blocked", "recovery"])
+def test_a_legal_ply_gives_a_role_to_every_cell_that_it_names(lesson):
+    state = replay_lesson_attempt(find_lesson(lesson), [])
+    for ply in state.legal:
+        cells = [cell for cell in (ply.from_, ply.over, ply.to, *ply.cells) if cell is not None]
+        assert [state.board.names[cell] for cell in cells] == re.findall(r"-?\d,-?\d", ply.text)

@@ -10,6 +10,7 @@ from ringrift_core.play.recorded_game import SUFFIX, game_file_path, prune_oldes
 from ringrift_core.play.recorder import GameRecorder
 from ringrift_core.play.schemas import SeatInfo
 from ringrift_core.search.batched_search import RootSummary
+from ringrift_core.storage import TEMP_PREFIX
 
 FOUND = RootSummary([0.4, 0.6], [(7, 0.5, 3), (9, 0.25, 1)])
 
@@ -83,3 +84,42 @@ def test_a_damaged_game_is_an_error_that_names_it(tmp_path: Path):
     path.write_bytes(path.read_bytes()[:20])
     with pytest.raises(StorageError, match=path.name):
         read_game(path)
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"agents": [{"name": "a"}]}, "not a recorded game"),
+        ({"findings": {0: {"values": [0.2, 0.3, 0.5]}}}, "not a recorded game"),
+        ({"end": {"winner": 3, "reason": "ring", "plies": 9}}, "not a recorded game"),
+        ({"rules_digest": "f" * 64}, "played under rules ffff"),
+    ],
+)
+def test_a_game_with_other_players_or_rules_is_refused(tmp_path, changes, message):
+    fields = {
+        "config_key": "hex8_2p",
+        "kind": "person",
+        "agents": [{"name": "a"}] * 2,
+        "choices": [],
+        "findings": {},
+        "end": None,
+    }
+    path = tmp_path / f"game{SUFFIX}"
+    write_game(path, fields)
+    assert read_game(path).end is None
+    write_game(path, fields | changes)
+    with pytest.raises(StorageError, match=message):
+        read_game(path)
+
+
+def test_a_game_that_cannot_be_written_is_an_error(tmp_path):
+    (tmp_path / "taken").mkdir()
+    with pytest.raises(StorageError, match="cannot be written"):
+        write_game(tmp_path / "taken", {})
+
+
+def test_pruning_deletes_unfinished_files_but_not_those_of_other_programs(tmp_path):
+    for name in ("selfplay.db", f"{TEMP_PREFIX}game", f"game{SUFFIX}"):
+        (tmp_path / name).write_text("x")
+    prune_oldest_games(tmp_path, 0)
+    assert [path.name for path in tmp_path.iterdir()] == ["selfplay.db"]
