@@ -11,14 +11,16 @@ import pytest
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs import distillation
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
-from managers.state.commands import HaltAll, ResumeAll, TakeRole
+from managers.machine.gpu_probe import Gpu
+from managers.state.commands import Drain, HaltAll, ResumeAll, TakeRole
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
 from managers.state.records.members import DISTILLATION_LEADER
 from managers.state.records.tasks import TrainingTask
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
-from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, until
+from tests.unit.managers.jobs.test_job_manager import FakeChild, Inputs, JobManagerHarness, until
+from tests.unit.managers.threadless_loop import settle, threadless
 
 SMALL = "5" * 64
 TRAINED = {
@@ -158,3 +160,49 @@ def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: StateBuilde
     task = TrainingCoordinator(node.manager.host.settings).distillation_task(cluster.state, GAME, "nano")
     assert isinstance(task, TrainingTask)
     assert (task.parent, task.size, task.gate) == (None, "nano", None)
+
+
+@threadless
+async def test_a_run_holds_its_role_gpu_and_folder_only_while_it_trains(tmp_path, cluster, caplog):
+    node = Trainer(tmp_path, cluster)
+    node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
+    inputs = Inputs()
+    node.inputs.fetch = inputs.fetch
+    name = f"{distillation.JOB_PREFIX}-{GAME}"
+    leftover = node.manager.host.folder.job(name) / "leftover"
+    leftover.mkdir(parents=True)
+    service = node.made.service
+    assert service.progress_s > distillation.POLL_S
+    assert service.stop_timeout_s > node.manager.stop_timeout_s
+
+    beats = []
+    task = asyncio.create_task(service.run(lambda: beats.append(1)))
+    await asyncio.sleep(5 * distillation.CHECK_S)
+    assert (node.launcher.children, leftover.exists()) == ([], False)
+    assert [job.id for job in node.manager.training_jobs] == [name]
+    assert len(beats) >= 4
+
+    inputs.come.set()
+    await settle()
+    node.child.emit({"event": "device", "device": "cpu"})
+    node.manager.host.folder.net(SMALL).unlink()
+    succeed(node.child)
+    await settle()
+    task.cancel()
+    assert "granted GPU-a but is running on CPU cores" in caplog.text
+    assert "is not in the registry" in caplog.text
+    assert (node.manager.training_jobs, node.manager.gpus.get(name)) == ([], None)
+    cluster.join("b")
+    cluster.do(TakeRole(role=DISTILLATION_LEADER, node="b", session=1, lease_s=100.0))
+
+
+@pytest.mark.parametrize(
+    "command", [Drain(node="a"), TakeRole(role=DISTILLATION_LEADER, node="b", session=1, lease_s=100.0)]
+)
+@threadless
+async def test_a_run_stops_when_its_node_drains_or_loses_the_role(tmp_path, cluster, command):
+    node = Trainer(tmp_path, cluster)
+    cluster.join("b")
+    async with asyncio.timeout(10 * distillation.CHECK_S):
+        await node.look(lambda _: cluster.do(command, after_s=DAY_S))
+    assert node.child.stops == 1

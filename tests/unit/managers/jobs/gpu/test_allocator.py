@@ -5,10 +5,13 @@ from dataclasses import replace
 import pytest
 
 from managers.deciders.scheduling.job_resources import job_devices_max
-from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
+from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, PREEMPTION_S, GpuAllocator, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
-from tests.support.builders.cluster_state import A, selfplay, training
+from tests.support.builders.cluster_state import A, canary, selfplay, training
+from tests.support.builders.settings import build_settings
 from tests.support.system.virtual_time import run_virtual
+from tests.unit.managers.jobs.test_outcome_parser import TASKS
+from tests.unit.managers.threadless_loop import loop_time, threadless
 
 
 class Clock:
@@ -114,3 +117,67 @@ def test_a_run_that_selfplay_has_crowded_out_does_not_start_until_selfplay_has_e
     assert run_virtual(grants.acquire("training1", training())) == ()
     grants.release("selfplay1")
     assert run_virtual(grants.acquire("training1", training())) == (gpu(0),)
+
+
+@pytest.mark.parametrize(
+    ("slots", "host_bytes", "granted", "spills"),
+    [("auto", 8 * GIB, 2, False), ("auto", None, 4, False), (3, 8 * GIB, 3, True)],
+)
+def test_the_hosts_memory_limits_selfplay_unless_slots_are_set(slots, host_bytes, granted, spills):
+    settings = build_settings(node={"cores": 8}, jobs={"gpu_slots_per_device": slots})
+    grants = GpuAllocator.of(settings, lambda: (gpu(0),), lambda: host_bytes)
+    assert taken(grants, "selfplay1", "selfplay2", "selfplay3", "selfplay4").count(0) == granted
+    assert grants.should_spill_to_cpu is spills
+
+
+@pytest.mark.parametrize(
+    ("job", "report", "spills"),
+    [
+        ("none", {}, True),
+        ("gauntlet", {}, False),
+        ("gauntlet", {"event": "device_failed"}, True),
+        ("selfplay", {"event": "device_failed"}, False),
+        ("selfplay", {"event": "device", "device": "cpu"}, True),
+    ],
+)
+def test_selfplay_waits_only_for_a_gpu_that_works_for_this_node(job, report, spills):
+    grants = GpuAllocator(lambda _: 1, Clock(), lambda: (gpu(0),), lambda: 4)
+    if job != "none":
+        taken(grants, job)
+    grants.check_device_report(job, report)
+    assert grants.should_spill_to_cpu is spills
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_a_gauntlet_waits_only_for_its_turn_on_an_exclusive_gpu(exclusive):
+    grants = grants_of(replace(gpu(0), exclusive=exclusive))
+    assert not grants.must_wait_for_gpu(TASKS["gauntlet"])
+    taken(grants, "training1")
+    assert grants.must_wait_for_gpu(TASKS["gauntlet"]) is exclusive
+    assert not grants.must_wait_for_gpu(canary(A))
+
+
+@pytest.mark.parametrize(
+    ("kind", "event", "cooldowns"), [("training", "done", 1), ("training", "progress", 2), ("gauntlet", "done", 2)]
+)
+def test_only_a_finished_run_resets_the_cooldown(kind, event, cooldowns):
+    clock = Clock()
+    grants = grants_of(gpu(0), clock=clock)
+    for job, reported in (("training", "device_failed"), (kind, event), ("training", "device_failed")):
+        clock.now += COOLDOWN_S
+        taken(grants, job)
+        grants.check_device_report(job, {"event": reported})
+        grants.release(job)
+    clock.now += cooldowns * COOLDOWN_S - 1
+    assert grants.usable_gpu_count == 0
+    clock.now += 1
+    assert grants.usable_gpu_count == 1
+
+
+@pytest.mark.parametrize("device", [replace(gpu(0), exclusive=True), replace(gpu(0), memory_free_bytes=2 * GIB)])
+@threadless
+async def test_a_run_gives_up_its_gpu_if_preempted_selfplay_does_not_exit(device):
+    grants = grants_of(device)
+    taken(grants, "selfplay1")
+    assert await grants.acquire("run", training()) == ()
+    assert (grants.get("run"), loop_time(), grants.usable_gpu_count) == (None, PREEMPTION_S, 1)

@@ -3,22 +3,25 @@
 import asyncio
 import json
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.gpu.memory_ledger import COOLDOWN_S, GIB, estimate_training_bytes
-from managers.jobs.gpu.selfplay_pool import ROTATION_S
+from managers.jobs.gpu.selfplay_pool import REPORT_EVERY_S, ROTATION_S, SelfplayGpuPool
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.progress_summary import format_progress
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
-from managers.state.ports import ExitCause
+from managers.state.ports import ExitCause, JobExit, JobUsage, LaunchError, LaunchRequest
 from managers.state.records.jobs import JobStatus
 from tests.fake_gpu.cost_model import process_bytes
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
-from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run
+from tests.unit.managers.jobs.test_job_manager import FakeLauncher, JobManagerHarness, run
+from tests.unit.managers.jobs.test_spec_builder import spec
+from tests.unit.managers.threadless_loop import threadless
 
 
 @dataclass
@@ -234,3 +237,88 @@ def test_the_reserve_covers_the_counted_memory_of_a_run(board, size):
     task = training().model_copy(update={"game": f"{board}_2p", "size": None, "batch": 4096})
     counted = process_bytes(board, size, 4096, training=True)
     assert counted <= estimate_training_bytes(task, size, 1) <= max(3 * GIB, 2 * counted)
+
+
+def build_pool(processes_max=1):
+    gpus = (Gpu(0, "RTX", "GPU-a"),)
+    grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: gpus, lambda: processes_max)
+    return SelfplayGpuPool(grants, FakeLauncher(), lambda: 1.0)
+
+
+async def start_process(pool, name, game="hex8_2p"):
+    content = spec(selfplay(model=A)).model_dump_json().encode()
+    return await pool.start(LaunchRequest(name, 1, "selfplay", content, Path(name)), game)
+
+
+async def read_reports(process):
+    return [report async for report in process.reports()]
+
+
+@threadless
+async def test_a_process_that_cannot_be_launched_frees_its_gpu():
+    pool = build_pool()
+    first = await start_process(pool, "first")
+    second = await start_process(pool, "second")
+    assert first.pid == 2
+    with pytest.raises(ProcessLookupError, match="on standby"):
+        _ = second.pid
+
+    pool.launcher.full = True
+    await first.stop(1)
+    await read_reports(first)
+    await read_reports(second)
+    assert await second.wait() == JobExit(ExitCause.FAILED, None, None, "no memory", 0.0)
+    with pytest.raises(LaunchError):
+        await start_process(pool, "third")
+    assert pool.grants.try_allocate("fourth", "selfplay")
+
+
+@threadless
+async def test_a_preempted_process_queues_last_and_keeps_its_counts_and_cpu_time():
+    async def exit_after_5_cpu_seconds():
+        return JobExit(ExitCause.STOPPED, 0, None, "", 5.0)
+
+    pool = build_pool()
+    pool.launcher.stuck = True
+    first = await start_process(pool, "first")
+    second = await start_process(pool, "second")
+    reading = asyncio.create_task(read_reports(first))
+    pool.grants.get("first").revoked = True
+    await asyncio.sleep(1)
+    child = pool.launcher.children[-1]
+    child.wait = exit_after_5_cpu_seconds
+    child.emit({"event": "device", "device": "GPU-a"})
+    child.emit({"event": "shard"})
+    child.emit({"event": "done", "games": 3})
+    child.end()
+    await asyncio.sleep(REPORT_EVERY_S + 1)
+    assert pool.placement("second") == "GPU-a"
+    assert first.usage() == JobUsage(0, 5.0, 0.0)
+
+    await second.stop(1)
+    await asyncio.sleep(1)
+    child = pool.launcher.children[-1]
+    child.wait = exit_after_5_cpu_seconds
+    child.emit({"event": "done", "games": 4})
+    child.end()
+    assert await reading == [
+        {"event": "shard"},
+        *({"event": "progress", "games": 3, "standby": standby} for standby in (0, 1, 1)),
+        {"event": "done", "games": 7, "standby": 0},
+    ]
+    assert (await first.wait()).cpu_s == 10
+    await asyncio.sleep(1)
+    assert child.stops == 0
+
+
+@pytest.mark.parametrize(("games", "revoked"), [("aaa", []), ("ab", []), ("aab", ["0"]), ("abaa", ["1"]), ("abab", [])])
+@threadless
+async def test_each_rotation_takes_one_gpu_from_a_configuration_with_more_than_its_share(games, revoked):
+    await asyncio.sleep(1000)
+    pool = build_pool(processes_max=2)
+    for number, game in enumerate(games):
+        await start_process(pool, str(number), game)
+    await asyncio.sleep(ROTATION_S - 1)
+    assert [name for name in "01" if pool.placement(name) is None] == []
+    await asyncio.sleep(1)
+    assert [name for name in "01" if pool.placement(name) is None] == revoked

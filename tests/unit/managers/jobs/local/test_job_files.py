@@ -16,6 +16,7 @@ from managers.jobs.job_log import (
     RotatingJobLog,
     prune_old_logs,
     read_log_page,
+    read_log_tail,
 )
 from managers.jobs.local.orphans import (
     RECORD_FILE,
@@ -25,6 +26,7 @@ from managers.jobs.local.orphans import (
     write_pid_record,
 )
 from managers.machine.hardware import read_boot_id
+from ringrift_core.errors import StorageError
 
 
 def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[str], int]:
@@ -172,3 +174,28 @@ def test_the_record_in_a_copy_of_a_folder_leads_to_nobody(tmp_path: Path):
         assert not (copied / RECORD_FILE).exists()
         write_pid_record(original, record(pid=process.pid, started=started, spec=str(spec)))
         assert [leftover.pids for leftover in kill_orphaned_jobs([original], 5.0)] == [(process.pid,)]
+
+
+@pytest.mark.parametrize(
+    ("bytes_max", "lines"),
+    [(99, ("one", "two", "token=abc end")), (18, ("two", "token=abc end")), (17, ("token=abc end",)), (6, ("end",))],
+)
+def test_a_tail_spans_both_files_and_never_begins_inside_a_word(tmp_path, bytes_max, lines):
+    (tmp_path / "j.log.1").write_text("[100 bytes came before]\none\ntwo\n")
+    (tmp_path / "j.log").write_text("token=abc end\n")
+    assert read_log_tail(tmp_path / "j.log", bytes_max) == LogPage(lines, 146, is_end=True)
+
+
+def test_an_unreadable_log_is_an_error(tmp_path):
+    with pytest.raises(StorageError, match="cannot be read"):
+        read_log_tail(tmp_path, 100)
+    with pytest.raises(StorageError, match="cannot be read"):
+        read_log_page(tmp_path, 0, is_over=True)
+
+
+def test_a_page_ends_inside_a_line_only_where_its_file_is_complete(tmp_path):
+    path = tmp_path / "j.log"
+    (tmp_path / "j.log.1").write_text("half")
+    path.write_text("one\n" + "x" * PAGE_BYTES)
+    assert read_log_page(path, 0, is_over=False) == LogPage(("half",), 4, is_end=False)
+    assert read_log_page(path, 4, is_over=True) == LogPage(("one",), 8, is_end=False)

@@ -1,0 +1,50 @@
+"""Runs a test on virtual time, with the work of executors done inline so that time never jumps past a thread."""
+
+import asyncio
+import functools
+from concurrent.futures import Executor, Future
+
+from tests.support.system.virtual_time import VirtualLoop
+
+STUCK_S = 1e7
+
+
+class InlineExecutor(Executor):
+    def __init__(self, *_args, **_options):
+        self.is_shut_down = False
+
+    def submit(self, function, /, *args):
+        future = Future()
+        try:
+            future.set_result(function(*args))
+        except Exception as error:  # noqa: BLE001 - the future's reader gets it
+            future.set_exception(error)
+        return future
+
+    def shutdown(self, **_options):
+        self.is_shut_down = True
+
+
+class ThreadlessLoop(VirtualLoop):
+    def run_in_executor(self, executor, func, *args):
+        return super().run_in_executor(InlineExecutor(), func, *args)
+
+
+def threadless(test):
+    """Turn an async test into a plain one, which fails instead of waiting forever."""
+
+    @functools.wraps(test)
+    def run(*args, **fixtures):
+        with asyncio.Runner(loop_factory=ThreadlessLoop) as runner:
+            runner.run(asyncio.wait_for(test(*args, **fixtures), STUCK_S))
+
+    return run
+
+
+def loop_time():
+    return asyncio.get_running_loop().time()
+
+
+async def settle():
+    """Let all other tasks run until they wait for something."""
+    await asyncio.sleep(0.001)
