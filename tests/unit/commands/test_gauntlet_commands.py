@@ -15,6 +15,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.matches.match_file import read_match, write_match
 from ringrift_core.game import Game
+from tests.unit.evaluation.gate.stored_gauntlets import matchup, short_gauntlet
 from tests.unit.evaluation.match_fixtures import stored_match
 
 
@@ -152,3 +153,13 @@ def test_a_match_with_an_illegal_decision_is_not_shown(tmp_path: Path):
     path = path.rename(path.with_name("0123456789abcdef.json"))
     with pytest.raises(StorageError, match="damaged or renamed"):
         show_position(str(path), None)
+
+
+def test_a_passed_gauntlet_is_saved_and_printed_as_a_table(tmp_path, monkeypatch, capsys):
+    result = short_gauntlet(rows=[matchup((0, 0, 50))], verdict="passed", reason="all won")
+    monkeypatch.setattr(GameGauntlet, "run", lambda *_: result)
+    assert run_gauntlet_command(wish(tmp_path), as_json=False) == 0
+    *_, row, verdict, path = capsys.readouterr().out.splitlines()
+    assert row.split()[:5] == ["random", "random", "100", "100", "100.0%"]
+    assert verdict == "passed: all won"
+    assert read_gauntlet(Path(path)) == result

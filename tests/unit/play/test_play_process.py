@@ -1,14 +1,18 @@
 """What the games' process answers while the rules are compiled, and when something fails."""
 
 import json
+from datetime import timedelta
 from io import BufferedWriter, BytesIO
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
+from ringrift_core.evaluation.matches.match_file import write_match
 from ringrift_core.kernel_cache import KernelSet
 from ringrift_core.play.__main__ import PlayRequestHandler, serve_requests
+from tests.unit.evaluation.gate.stored_gauntlets import matchup, short_gauntlet, short_match
 
 
 def room_in(folder: Path) -> PlayRequestHandler:
@@ -72,3 +76,17 @@ def test_an_analysis_exists_once_its_plies_were_sent(tmp_path):
 
 def test_an_illegal_ply_is_a_bad_request(tmp_path):
     assert asked(room_in(tmp_path), "lesson", lesson="place", plies=["P 9,9 1"])[0] == 400
+
+
+def test_two_nets_are_compared_by_their_latest_match_which_may_have_to_be_fetched(tmp_path):
+    handler = room_in(tmp_path)
+    latest = short_gauntlet()
+    earlier = short_gauntlet(rows=[matchup((0, 1, 0))], created_at=latest.created_at - timedelta(days=1))
+    for result in (earlier, latest):
+        write_gauntlet(tmp_path / "hex8_2p", result)
+    new, old = (agent.sha256[:8] for agent in latest.agents)
+    assert asked(handler, "against", new=old, old=new)[0] == 404
+    status, body = asked(handler, "against", new=new, old=old)
+    assert (status, body["stem"]) == (404, latest.rows[0].match)
+    write_match(tmp_path / "hex8_2p", short_match())
+    assert asked(handler, "against", new=new, old=old)[0] == 200

@@ -4,6 +4,7 @@ import io
 import json
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -15,8 +16,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.win_finder import can_win_this_turn
+from ringrift_core.serving import __main__ as worker_process
 from ringrift_core.serving import search_scheduler
 from ringrift_core.serving.__main__ import WARM_UP_REQUEST, MoveWorker
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
@@ -303,3 +306,60 @@ def test_a_served_level_plays_like_the_level_in_matches(asked: Asked):
             .choose_move(PositionSnapshot.from_game(game), "level:advanced", None)
             .decision
         )
+
+
+def evaluators_from(get_for_move):
+    return SimpleNamespace(get_for_move=get_for_move, free_old_champions=lambda _in_use: None)
+
+
+def move_frame(number):
+    spec = resolve_move_spec(MoveRequest(game=GAME, sims=0), "move", None, 0).model_dump_json().encode()
+    return b"%d move %d\n%s" % (number, len(spec), spec)
+
+
+@pytest.mark.parametrize(("error", "header"), [(MemoryError, b"7 503 "), (ZeroDivisionError, b"7 500 ")])
+def test_an_unexpected_error_is_answered_within_the_step(error, header):
+    def fail(_spec):
+        raise error
+
+    pipe = io.BytesIO()
+    with io.BufferedWriter(pipe) as responses:
+        worker = MoveWorker(evaluators_from(fail), responses, lambda: 0.0)
+        worker.receive_request_bytes(move_frame(7))
+        worker.step()
+        assert pipe.getvalue().startswith(header)
+
+
+def test_the_process_warms_up_reports_ready_and_serves_until_its_input_closes(monkeypatch):
+    output = io.BytesIO()
+    chunks = iter([move_frame(7), b""])
+    events = []
+
+    def get_for_move(spec):
+        events.append(f"search {spec.sims}")
+        return load_evaluator("random", KEY)
+
+    def create_evaluators(device, index):
+        assert (device, index) == ("cpu", 3)
+        return evaluators_from(get_for_move)
+
+    def select_when_idle(readers, _writers, _errors, timeout_s):
+        return readers if timeout_s else [], [], []
+
+    process = SimpleNamespace(
+        nice=lambda level: events.append(f"nice {level}"),
+        dup=lambda _descriptor: 3,
+        dup2=lambda _source, _target: None,
+        fdopen=lambda *_: output,
+        read=lambda *_: next(chunks),
+        _exit=lambda code: events.append(f"exit {code}"),
+    )
+    monkeypatch.setattr(worker_process, "os", process)
+    monkeypatch.setattr(worker_process, "select", SimpleNamespace(select=select_when_idle))
+    monkeypatch.setattr(worker_process, "ensure_compiled", lambda *_: events.append("compile"))
+    monkeypatch.setattr(worker_process, "EvaluatorCache", create_evaluators)
+    monkeypatch.setattr(worker_process, "INTAKE_S", 1e9)
+    monkeypatch.setattr("sys.argv", ["worker", "cpu", "5", "3"])
+    worker_process.main()
+    assert events == ["nice 5", "compile", f"search {WARM_UP_REQUEST.sims}", "search 0", "exit 0"]
+    assert output.getvalue().startswith(b"0 200 2\n{}7 200 ")

@@ -56,3 +56,29 @@ def test_extreme_results_have_one_sided_intervals():
     assert compare_players([0, 0, 20]).describe("a", "b").startswith("a is better than b: at least +")
     assert compare_across_seeds([[20, 0, 0]] * 3).describe("a", "b").startswith("a is worse than b: at most -")
     assert compare_players([0, 0, 1]).verdict == compare_across_seeds([[0, 0, 500]]).verdict == "undecided"
+
+
+@pytest.mark.parametrize(
+    ("games", "players", "variants", "seeds", "elo"),
+    [(10_000, 2, 1, None, 9.73), (10_000, 4, 1, None, 11.24), (10_000, 2, 5, None, 11.87), (10_000, 2, 1, 4, 44.05)],
+)
+def test_the_detectable_difference_matches_worked_examples(games, players, variants, seeds, elo):
+    """10,000 games have a standard error of 3.47 Elo; 95 % confidence and 80 % power need 2.80 of them."""
+    assert min_detectable_elo(games, players, variants, seeds) == pytest.approx(elo, rel=0.01)
+
+
+def test_seeds_that_disagree_are_undecided_although_the_same_total_from_equal_seeds_is_better():
+    equal = compare_across_seeds([(0, 80, 20)] * 4)
+    spread = compare_across_seeds([(0, 100, 0), (0, 60, 40)] * 2)
+    assert (equal.verdict, spread.verdict) == ("better", "undecided")
+    assert (equal.games, equal.wins, equal.elo, spread.elo) == (800, 480, 70.4, 70.4)
+    # Wilson intervals around 60 % with t = 3.18, for 800 and for 72 effective games
+    assert (equal.low, spread.low) == pytest.approx((30.6, -59.5), abs=1.5)
+
+
+@pytest.mark.parametrize(
+    ("blocks", "sentence"),
+    [((50, 50, 0), "A is worse than B: -191 Elo (95% interval -"), ((25, 50, 25), "A against B is undecided: +0 Elo")],
+)
+def test_a_comparison_is_described_with_its_verdict(blocks, sentence):
+    assert compare_players(blocks).describe("A", "B").startswith(sentence)

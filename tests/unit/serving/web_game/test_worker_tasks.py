@@ -13,6 +13,7 @@ import pytest
 from benchmarks.web_game_ladder import measure_pair
 from benchmarks.web_game_matches import GameRunner, build_served_contestant, run_concurrently
 from benchmarks.web_game_requests import WebGame
+from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
@@ -27,7 +28,7 @@ from ringrift_core.serving.web_game.position_decoding import build_position
 from ringrift_core.serving.web_game.request_schemas import Point, WebCallerKind, WebMoveRequest
 from ringrift_core.serving.web_game.safe_moves import HangingMoveLookahead, list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
-from ringrift_core.serving.web_game.worker_protocol import ChooseMove, WebTaskResult
+from ringrift_core.serving.web_game.worker_protocol import ChooseMove, EvaluatePosition, WebTaskResult
 from ringrift_core.serving.web_game.worker_tasks import run_web_task
 
 # Leaving 2,0 joins the markers to a line of five.
@@ -216,3 +217,20 @@ def test_the_ladder_benchmark_resumes_from_its_results(judges: EvaluatorCache, t
     assert score["won"] > 5
     monkeypatch.delattr("benchmarks.web_game_matches.play_game")
     assert measure_pair(GameRunner(results), key, upper, lower, games=10)["won"] == score["won"]
+
+
+@pytest.mark.parametrize(
+    ("ending", "chances"),
+    [({"currentPhase": "game_over", "winner": 2}, [0, 1]), ({"gameStatus": "abandoned"}, [0.5, 0.5])],
+)
+def test_a_finished_game_is_evaluated_by_its_result_without_a_net(ending, chances):
+    state = WebGame(Game.start("hex8_2p")).build_request()["game_state"] | ending
+    task = msgspec.json.encode(EvaluatePosition(TierNet("expert-v1"), 0, state))
+    (result,) = run_concurrently([run_web_task(task, None)])
+    assert json.loads(result)["chances"] == chances
+
+
+def test_a_move_for_the_wrong_seat_is_refused(judges):
+    body = WebGame(Game.start("hex8_2p")).build_request(1) | {"player_number": 2}
+    with pytest.raises(RulesError, match="seat 1 is to move, not seat 2"):
+        choose(judges, [body])
