@@ -1,6 +1,7 @@
 """The steps of the proof that a machine carries out, and the renter's request for them."""
 
 import asyncio
+import json
 import sys
 from unittest.mock import AsyncMock, Mock
 
@@ -12,6 +13,7 @@ from p2p.doctor.gpu import rental_check
 from p2p.rental.proof import check_calls
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
+from tests.unit.p2p.rental.scripted_renting import build_request, in_virtual_time
 
 
 def request_check(response):
@@ -67,3 +69,23 @@ def test_every_gpu_must_match_the_cpu(monkeypatch, second_gpu, outcome):
     monkeypatch.setattr(rental_check, "output_error_against_cpu", comparison)
     assert rental_check.compare_all_gpus().outcome == outcome
     assert comparison.call_args.args[2] == torch.device("cuda:1")
+
+
+@pytest.mark.parametrize(("error", "outcome"), [("", "passed"), ("status 403", "failed")])
+@in_virtual_time
+async def test_a_requested_shutdown_runs_at_once_and_only_once(monkeypatch, error, outcome):
+    errors = [error]
+    monkeypatch.setattr(check_calls, "self_destruct", lambda _: errors.pop())
+    monkeypatch.setattr(asyncio, "to_thread", lambda call, *arguments: asyncio.sleep(0, call(*arguments)))
+    runner = check_calls.MachineCheckRunner({"RENTAL_LOST_MINUTES": "30"})
+    results = []
+    async with asyncio.TaskGroup() as tasks:
+        service = tasks.create_task(runner.services[0].run(lambda: None))
+        for _ in range(3):
+            await asyncio.sleep(5)
+            response = await runner.handle_request(build_request(step="shutdown"))
+            results.append(json.loads(response.text)["result"])
+        service.cancel()
+    assert results[0] is None
+    assert results[1]["outcome"] == results[2]["outcome"] == outcome
+    assert runner.services[0].progress_s > 2 * check_calls.GPU_CHECK_S

@@ -1,14 +1,22 @@
 """What `rent` says before it rents; test_renter.py compares the figures with a run."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
-from managers.rental.cost_report import CostReport, build_cost_report
+from managers.rental.cost_report import CostReport, build_cost_report, build_stored_cost_report
+from managers.rental.offer_ranking import MatchedOffer
+from managers.rental.provider import ProviderError
+from managers.rental.traffic_costs import TrafficPrice
 from p2p.cli.views.rental_costs import format_forecast
+from p2p.rental import cost_forecast
 from p2p.rental.cost_forecast import forecast_at_live_prices
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.rental.ledger_harness import WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import build_ledger, build_offer, build_rental
+from tests.unit.p2p.rental.scripted_renting import ScriptedProvider
 
 REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=100)
 
@@ -41,3 +49,86 @@ def test_machines_that_are_already_rented_are_part_of_the_forecast():
     costs = build_cost_report(renting.ledger, "", (), renting.now, nothing_left=False)
     forecast = asyncio.run(forecast_at_live_prices(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))
     assert forecast.dollars_per_hour == 0.5 + WISH.max_dollars_per_hour
+
+
+@pytest.fixture
+def provider(monkeypatch):
+    provider = ScriptedProvider()
+    monkeypatch.setattr(cost_forecast, "open_provider_client", lambda *_: nullcontext(provider))
+    return provider
+
+
+def forecast_entries(*entries, max_nodes=2, **options):
+    machines = tuple(MachineRequest(provider="vast", **entry) for entry in entries)
+    settings = RentalSettings(machines=machines, max_nodes=max_nodes, follow_gains=False)
+    return run_virtual(forecast_at_live_prices(settings, 1, {"vast": "key"}, CostReport(), **options))
+
+
+@pytest.mark.parametrize(
+    ("entry", "notes"),
+    [
+        (
+            {"max_dollars_per_hour": 0.1},
+            ("the cheapest machine at vast costs 0.250 dollars an hour; max_dollars_per_hour is 0.1",),
+        ),
+        ({"gpu": "H100"}, ("vast has no suitable 'H100' now; it offers RTX 4090",)),
+        ({"gpus": 2, "min_cores_per_gpu": 9}, ()),
+    ],
+)
+def test_an_entry_without_offers_is_explained_on_request_or_if_no_entry_has_any(provider, entry, notes):
+    provider.offers.append(build_offer("cheap", 0.25))
+    forecast = forecast_entries({}, entry)
+    assert (forecast.dollars_per_hour, forecast.notes) == (0.75, notes)
+    assert forecast_entries({}, entry, explain_each_entry=False).notes == ()
+    assert forecast_entries(entry, explain_each_entry=False).notes[:-1] == notes
+
+
+@pytest.mark.parametrize(("error", "reason"), [(ProviderError("bad key"), "bad key"), (TimeoutError(), "no response")])
+def test_unreadable_offers_count_at_the_maximum_price(provider, error, reason):
+    provider.errors["search"] = error
+    forecast = forecast_entries({})
+    assert forecast.dollars_per_hour == 2
+    assert reason in forecast.notes[0]
+
+
+def test_machines_beyond_a_truncated_list_count_at_the_maximum_price(provider, monkeypatch):
+    monkeypatch.setattr(cost_forecast.vast, "OFFERS_MAX", len(provider.offers))
+    forecast = forecast_entries({}, max_nodes=7)
+    assert forecast.dollars_per_hour == 6 * 0.5 + 1
+    assert "only the cheapest 6 offers" in forecast.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("follow_gains", "machines", "is_slow"), [(True, 3, True), (True, 2, False), (False, 3, False)]
+)
+def test_a_slow_start_is_announced_for_a_fleet_that_has_to_earn_its_size(follow_gains, machines, is_slow):
+    settings = RentalSettings(machines=(WISH,), max_nodes=machines, follow_gains=follow_gains)
+    forecast = cost_forecast.build_forecast(settings, 1, [MatchedOffer(WISH, build_offer(is_pool=True))])
+    assert (cost_forecast.SLOW_START in forecast.notes) == is_slow
+
+
+def test_traffic_and_the_installation_shorten_a_rental():
+    settings = RentalSettings(machines=(WISH,), max_nodes=1, budget_dollars=10)
+    price = TrafficPrice(download=0.05)
+    forecast = cost_forecast.build_forecast(settings, 1, [MatchedOffer(WISH, build_offer(traffic_price=price))])
+    hourly = 0.5 + price.expected_dollars_per_hour
+    assert forecast.dollars == pytest.approx(10 - hourly / 3)  # twenty minutes are reserved
+    assert forecast.hours * hourly + price.setup_download_dollars == pytest.approx(forecast.dollars)
+
+
+def test_the_load_of_the_leader_grows_with_machines_and_games_up_to_its_budget():
+    estimate = cost_forecast.estimate_leader_load
+    load = estimate(100, 1)
+    assert load.upload_mbit_per_s == pytest.approx(1.2)
+    assert load.download_gb_per_hour == pytest.approx(0.45 * load.download_mbit_per_s)
+    assert load.upload_mbit_per_s < load.download_mbit_per_s < estimate(100, 2).download_mbit_per_s
+    assert estimate(100, 1000) == estimate(100, 2000)
+    assert estimate(1100, 1).cores - load.cores == pytest.approx(0.4)
+    assert 0.25 < estimate(3, 1).cores < estimate(2, 1).cores  # with few machines the owner audits too
+
+
+@pytest.mark.parametrize("rental", [build_rental(phase="ending"), build_rental(provider="runpod")])
+def test_machines_that_are_ending_or_outside_the_plan_are_not_forecast(rental):
+    costs = build_stored_cost_report(build_ledger(rental))
+    forecast = run_virtual(forecast_at_live_prices(RentalSettings(machines=(WISH,), max_nodes=1), 1, {}, costs))
+    assert forecast.dollars_per_hour == WISH.max_dollars_per_hour

@@ -2,18 +2,35 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import count
 from unittest.mock import patch
 
 import pytest
 
+from managers.rental.auto_scaling import CLOSED_S, NO_OFFERS
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
-from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
-from managers.rental.provider import MachineLaunchSpec, ProviderError
+from managers.rental.ledger import (
+    LISTING_S,
+    AccountStatus,
+    Ledger,
+    RentalEnd,
+    RentalEndCause,
+    RentalPhase,
+    machine_node_name,
+)
+from managers.rental.plan_edits import grant_allowance
+from managers.rental.provider import (
+    AccountBlockedError,
+    MachineLaunchSpec,
+    OfferGoneError,
+    OfferRefusedError,
+    ProviderError,
+)
 from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.rental.cost_forecast import build_forecast
-from p2p.rental.renter import POLL_S, Renter, fetch_offers
+from p2p.rental.renter import INVITED_S, POLL_S, REFUSALS_MAX, SWEEP_S, Renter, fetch_offers
 from p2p.rental.service import STEP_S
 from p2p.rental.stopped_node import OfflineClusterStub
 from p2p.rental.traffic_poller import TrafficPoller
@@ -23,6 +40,16 @@ from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, StartBehavior
 from tests.support.system.virtual_time import run_virtual
+from tests.unit.managers.rental.ledger_records import (
+    NOW,
+    build_ledger,
+    build_offer,
+    build_proof,
+    build_rental,
+    list_phases,
+    plan_with,
+)
+from tests.unit.p2p.rental.scripted_renting import ScriptedCluster, ScriptedPeers, in_virtual_time
 
 CENT = TrafficPrice(download=0.01, upload=0.01)
 
@@ -210,3 +237,264 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
         assert not list(fleet.renter.conditions())
 
     run_virtual(run())
+
+
+@in_virtual_time
+async def test_each_order_is_stored_before_it_is_sent_and_again_with_its_machine():
+    cluster = ScriptedCluster(build_ledger(plan=plan_with(max_nodes=1)), start_minutes=20)
+    await cluster.renter.scale_up()
+    await cluster.renter.save_ledger()  # nothing has changed
+    assert [list_phases(ledger) for ledger in cluster.saved] == [["planned"], ["starting"]]
+    assert cluster.invitations_s == [INVITED_S + 1200]
+
+
+@in_virtual_time
+async def test_a_full_fleet_is_not_a_fault():
+    cluster = ScriptedCluster(build_ledger(build_rental(), plan=plan_with(max_nodes=1)))
+    assert (cluster.renter.useful, cluster.renter.waits, cluster.renter.would_rent) == (None, "", ())
+    await cluster.renter.scale_up()
+    await cluster.renter.scale_up()
+    assert cluster.renter.useful == 1
+    assert not list(cluster.renter.conditions())
+
+
+@pytest.mark.parametrize(("is_pool", "orders"), [(True, 3), (False, 1)])
+@in_virtual_time
+async def test_only_a_pool_is_ordered_repeatedly_up_to_the_limit_of_a_check(is_pool, orders):
+    cluster = ScriptedCluster(nodes_per_check=3)
+    cluster.provider.offers = [build_offer(is_pool=is_pool)]
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == orders
+
+
+@in_virtual_time
+async def test_a_refused_pool_is_not_ordered_again_and_its_invitation_is_withdrawn():
+    cluster = ScriptedCluster()
+    cluster.provider.offers = [build_offer(is_pool=True)]
+    cluster.provider.errors["rent"] = OfferRefusedError("not for you")
+    await cluster.renter.scale_up()
+    await cluster.renter.scale_up()
+    assert cluster.removed == ["guest.1"]
+    assert cluster.renter.waits == "no order has succeeded; the latest was refused: not for you"
+    assert [condition.detail for condition in cluster.renter.conditions()] == [cluster.renter.waits]
+
+
+@in_virtual_time
+async def test_each_check_gives_up_after_many_refusals_which_are_no_fault_while_machines_run():
+    cluster = ScriptedCluster(build_ledger(build_rental()))
+    cluster.provider.offers = [build_offer(f"h{number}") for number in range(REFUSALS_MAX + 2)]
+    cluster.provider.errors["rent"] = OfferGoneError("taken")
+    for _ in range(3):  # the first check only notes that there is work
+        await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == 2 * REFUSALS_MAX
+    assert cluster.renter.waits == "taken"
+    assert not list(cluster.renter.conditions())
+
+
+@in_virtual_time
+async def test_a_blocked_account_gets_one_order_and_is_reported_until_after_the_next_attempt():
+    cluster = ScriptedCluster()
+    cluster.provider.errors["rent"] = AccountBlockedError("no credit")
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == 1
+    cluster.now += CLOSED_S + 1
+    assert [condition.detail for condition in cluster.renter.conditions()] == ["no credit"]
+    cluster.now += CLOSED_S
+    assert not list(cluster.renter.conditions())
+
+
+@in_virtual_time
+async def test_orders_without_a_response_count_against_the_plan():
+    cluster = ScriptedCluster()
+    cluster.provider.errors["rent"] = ProviderError("timeout")
+    await cluster.renter.scale_up()
+    assert list_phases(cluster.saved[-1]) == ["requested"] * 4
+
+
+@pytest.mark.parametrize(
+    "interrupt",
+    [
+        lambda cluster: setattr(cluster, "has_role", False),
+        lambda cluster: cluster.change_ledger(end_all_at=NOW),
+        lambda cluster: cluster.change_ledger(end=RentalEnd(cause=RentalEndCause.NO_GAINS, reason="", at=NOW)),
+    ],
+    ids=["role lost", "end all", "renting ended"],
+)
+@in_virtual_time
+async def test_an_order_is_dropped_if_renting_stops_while_its_intent_is_stored(interrupt):
+    cluster = ScriptedCluster()
+    cluster.on_save = partial(interrupt, cluster)
+    await cluster.renter.scale_up()
+    assert (cluster.provider.orders, cluster.renter.ledger.rentals) == ([], {})
+    assert cluster.removed == ["guest.1"]
+
+
+@in_virtual_time
+async def test_offers_for_a_replaced_plan_are_not_ordered():
+    cluster = ScriptedCluster()
+    plan = plan_with(machines=(MachineRequest(provider="vast", gpu="H100"),))
+    cluster.on_save = partial(cluster.change_ledger, plan=plan)
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == 1
+    assert cluster.renter.waits.endswith("vast has no suitable 'H100' now; it offers RTX 4090")
+
+
+@in_virtual_time
+async def test_a_dry_run_names_its_offers_while_the_node_has_the_role():
+    cluster = ScriptedCluster(build_ledger(plan=plan_with(budget_dollars=0.0)))
+    await cluster.renter.scale_up()
+    assert (len(cluster.renter.would_rent), cluster.provider.orders) == (4, [])
+    assert "dry run" in cluster.renter.waits
+    cluster.has_role = False
+    await cluster.renter.scale_up()
+    assert cluster.renter.would_rent == ()
+
+
+@in_virtual_time
+async def test_orders_stop_after_two_unproven_machines_and_say_why():
+    cluster = ScriptedCluster(follow_gains=True)
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == 2
+    assert cluster.renter.waits == "waiting for the first 2 machines to join the cluster"
+
+
+@in_virtual_time
+async def test_a_planned_provider_without_a_key_is_reported():
+    cluster = ScriptedCluster(build_ledger(plan=plan_with(machines=(MachineRequest(provider="runpod"),))))
+    await cluster.renter.scale_up()
+    [condition] = cluster.renter.conditions()
+    assert (condition.subject, condition.detail) == ("runpod", "this node has no API key for this provider")
+    assert cluster.renter.waits == NO_OFFERS
+
+
+@pytest.mark.parametrize(("offers", "reason"), [([], "no available machine"), ([build_offer()], "taken")])
+@in_virtual_time
+async def test_a_trial_that_gets_no_machine_ends_with_the_cause(offers, reason):
+    cluster = ScriptedCluster(grant_allowance(build_ledger(), 10, ["vast"], NOW - HOUR))
+    cluster.change_ledger(is_trial=True)
+    cluster.provider.offers = offers
+    cluster.provider.errors["rent"] = OfferGoneError("taken")
+    await cluster.renter.scale_up()
+    assert cluster.renter.ledger.end.reason.startswith(f"no machine could be rented: {reason}")
+
+
+@in_virtual_time
+async def test_an_idle_machine_is_put_back_to_work():
+    cluster = ScriptedCluster(build_ledger(build_rental(phase="draining", may_return=True)))
+    await cluster.renter.scale_up()
+    assert (cluster.resumed, list_phases(cluster.renter.ledger)) == (["guest.aa"], ["joined"])
+
+
+@pytest.mark.parametrize(
+    ("has_role", "is_done", "phase"), [(True, True, "ending"), (True, False, "draining"), (False, True, "draining")]
+)
+@in_virtual_time
+async def test_a_draining_machine_ends_once_its_files_are_handed_over(has_role, is_done, phase):
+    cluster = ScriptedCluster(build_ledger(build_rental(phase="draining"), build_rental("bb")))
+    cluster.has_role = has_role
+    cluster.is_handover_done = is_done
+    await cluster.renter.drain()
+    assert list_phases(cluster.renter.ledger) == [phase, "joined"]
+
+
+@in_virtual_time
+async def test_polls_destroy_ending_machines_remove_their_nodes_and_set_an_expiry_for_the_others(caplog):
+    caplog.set_level("INFO", "p2p.rental.renter")
+    cluster = ScriptedCluster(build_ledger(build_rental(phase="ending"), build_rental("bb")))
+    for _ in range(4):
+        assert cluster.removed == []
+        await cluster.renter.manage_machines()
+        cluster.now += 30
+    assert cluster.removed == ["guest.aa"]
+    assert list(cluster.provider.machines) == ["bb"]
+    assert cluster.provider.shutdown_times == {"bb": NOW + HOUR}
+    assert list_phases(cluster.saved[-1]) == ["joined"]
+    assert caplog.messages == ["rr-0123abcd-aa is gone"]
+
+
+@in_virtual_time
+async def test_machines_are_destroyed_even_if_the_ledger_cannot_be_stored(caplog):
+    def fail():
+        raise StorageError("disk full")
+
+    caplog.set_level("INFO", "p2p.rental.renter")
+    cluster = ScriptedCluster(build_ledger(build_rental(), end_all_at=NOW))
+    cluster.on_save = fail
+    await cluster.renter.manage_machines()
+    assert cluster.provider.machines == {}
+    assert "rr-0123abcd-aa is ending: all machines are being shut down" in caplog.messages
+
+
+@in_virtual_time
+async def test_a_failed_destruction_is_repeated_after_a_pause():
+    cluster = ScriptedCluster(build_ledger(build_rental(phase="ending")))
+    cluster.provider.errors["destroy"] = ProviderError("busy")
+    remaining = []
+    for _ in range(3):
+        await cluster.renter.manage_machines()
+        remaining.append(len(cluster.provider.machines))
+        cluster.provider.errors.clear()
+        cluster.now += 30
+    assert remaining == [1, 1, 0]
+
+
+@in_virtual_time
+async def test_machines_are_destroyed_singly_only_after_surviving_a_bulk_request():
+    cluster = ScriptedCluster(build_ledger(build_rental("aa", "ending"), build_rental("bb", "ending")))
+
+    async def destroy_only_the_first(machine_ids):
+        cluster.provider.machines.pop(min(machine_ids), None)
+
+    cluster.provider.destroy_many = destroy_only_the_first
+    await cluster.renter.manage_machines()
+    assert list(cluster.provider.machines) == ["bb"]
+    cluster.now += 60
+    await cluster.renter.manage_machines()
+    assert not cluster.provider.machines
+
+
+@pytest.mark.parametrize(("before", "after"), [(("hex8_2p",), ()), (None, None)])
+@in_virtual_time
+async def test_a_pause_that_the_ledger_lacks_is_lifted_if_the_schema_has_pauses(before, after):
+    cluster = ScriptedCluster()
+    cluster.paused_games = before
+    await cluster.renter.manage_machines()
+    assert cluster.paused_games == after
+
+
+@pytest.mark.parametrize(
+    ("ledger", "listed_ago_s", "clean_s", "listings"),
+    [
+        (build_ledger(), 30, HOUR, 1),
+        (build_ledger(plan=plan_with(machines=())), 30, HOUR, 0),
+        (build_ledger(end_all_at=NOW), 30, HOUR, 0),
+        (build_ledger(end_all_at=NOW), SWEEP_S, HOUR, 1),
+        (build_ledger(end_all_at=NOW), 30, 100, 1),
+        (build_ledger(end_all_at=NOW, trusted_from=NOW - 100), 30, HOUR, 1),
+        (build_ledger(build_rental(), end_all_at=NOW), 30, HOUR, 1),
+    ],
+)
+@in_virtual_time
+async def test_only_an_account_that_is_known_to_be_unused_is_listed_rarely(ledger, listed_ago_s, clean_s, listings):
+    cluster = ScriptedCluster(ledger)
+    cluster.change_ledger(accounts={"vast": AccountStatus(listed_at=NOW - listed_ago_s, clean_since=NOW - clean_s)})
+    await cluster.renter.manage_machines()
+    assert cluster.provider.listing_count == listings
+
+
+@in_virtual_time
+async def test_the_time_in_which_the_renter_was_stopped_extends_deadlines_once():
+    rental = build_rental(since=NOW - 1000)
+    cluster = ScriptedCluster(build_ledger(rental, charged_at=NOW - 1000), proof_seconds=20)
+    await cluster.renter.manage_machines()
+    cluster.now += 10
+    await cluster.renter.manage_machines()
+    counted_s = NOW - cluster.renter.ledger.rentals[rental.name].since
+    assert counted_s == pytest.approx(20 + LISTING_S)  # two polls and a listing are a normal gap
+
+
+@in_virtual_time
+async def test_the_proof_remembers_why_a_machine_did_not_respond():
+    cluster = ScriptedCluster(build_ledger(build_rental(gpus=1), proofs={"vast": build_proof(1)}))
+    await cluster.renter.check_machines(ScriptedPeers().request)
+    assert "no response" in cluster.renter.ledger.proofs["vast"].call_error

@@ -1,27 +1,44 @@
 """Which node rents, and with which ledger it goes on."""
 
 import asyncio
+import json
+from contextlib import asynccontextmanager, nullcontext
 from types import SimpleNamespace
 
 import pytest
 
-from managers.rental.cost_report import BudgetChangeRequest
+from managers.rental.cost_report import BudgetChangeRequest, CostReport
 from managers.rental.ledger import Ledger
-from managers.state.commands import Join, SetVoters
+from managers.rental.provider import ProviderError
+from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
+from managers.state.commands import InitClusterId, Join, SetVoters, TakeRole
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 from p2p.auth.token_credentials import SecretToken
+from p2p.rental import service as service_module
 from p2p.rental.cluster_access import LiveClusterAdapter, is_reachable_from_provider
+from p2p.rental.handlers import build_rental_handlers
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.service import RentalService
 from p2p.rental.source_package import SourcePackage
 from p2p.rental.stopped_node import save_plan_for_next_start
+from p2p.transport.client.errors import RequestError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
+from tests.unit.managers.rental.ledger_records import (
+    NOW,
+    build_ledger,
+    build_proof,
+    build_rental,
+    list_phases,
+    plan_with,
+)
+from tests.unit.p2p.rental.scripted_renting import ScriptedPeers, ScriptedProvider, build_request, in_virtual_time
 
 KEYS = {"vast": SecretToken("account-key-0123456789", "test")}
 RENTAL = RentalSettings(
@@ -228,3 +245,221 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     node = StubNode(cluster, settings=Settings(**settings))
     view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], SourcePackage(b"", "0" * 64)).view()
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
+
+
+class Owner:
+    """Node a with a scripted provider, and with its ledger in memory. Nodes b and c are members too."""
+
+    def __init__(self):
+        self.cluster = StateBuilder()
+        for name in "abc":
+            self.cluster.join(name, addresses=(f"{name}.example:8770",))
+        self.cluster.do(SetVoters(voters=("a",)))
+        self.cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
+        self.provider = ScriptedProvider()
+        self.peers = ScriptedPeers()
+        self.stored = None
+
+    async def read(self):
+        if isinstance(self.stored, StorageError):
+            raise self.stored
+        return self.stored
+
+    async def write(self, ledger):
+        self.stored = ledger
+
+    async def drain(self, _node):
+        return SimpleNamespace(done=True)
+
+    def give_role_to(self, node):
+        self.cluster.do(TakeRole(role=RENTER, node=node, session=1, lease_s=LEASE_S))
+
+    async def start(self, stored=None, keys=KEYS, **rental):
+        self.stored = stored
+        self.node = StubNode(
+            self.cluster,
+            settings=Settings(rental=RentalSettings(**{"source": "http://a.example/a.tar"} | rental)),
+            folder=SimpleNamespace(rental=None),
+            reports={},
+            status=SimpleNamespace(gpu_efficiency=None),
+            membership=SimpleNamespace(reliability=SimpleNamespace(not_rented=frozenset())),
+        )
+        self.service = await RentalService(self.node, self, keys, self.peers).__aenter__()
+        return self.service
+
+    @asynccontextmanager
+    async def running(self):
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(service.run(lambda: None)) for service in self.service.services]
+            await asyncio.sleep(1)
+            yield
+            for task in tasks:
+                task.cancel()
+
+    async def call(self, route, request=None):
+        forwarder = SimpleNamespace(
+            should_forward_to=lambda *_: True, fetch_record=lambda node, *_: asyncio.sleep(0, CostReport(node=node))
+        )
+        response = await build_rental_handlers(self.service, forwarder)[route](request)
+        return response.text
+
+
+@pytest.fixture
+def owner(monkeypatch):
+    owner = Owner()
+    monkeypatch.setattr(service_module, "open_provider_client", lambda *_: nullcontext(owner.provider))
+    monkeypatch.setattr(service_module, "LedgerFile", lambda _: owner)
+    monkeypatch.setattr(service_module, "copy_environment", dict)
+    monkeypatch.setattr(service_module, "build_source_package", lambda: SourcePackage(b"archive", "abc"))
+    return owner
+
+
+@in_virtual_time
+async def test_a_new_budget_is_acted_on_at_once(owner):
+    service = await owner.start(
+        build_ledger(plan=plan_with(budget_dollars=0.0)), source=None, vast_url="https://api.example"
+    )
+    assert service.cost_report().waits == "no node is renting machines right now"
+    async with owner.running():
+        dry_run = service.cost_report()
+        await service.set_budget(BudgetChangeRequest(budget_dollars=10.0))
+        await asyncio.sleep(1)
+    assert (len(dry_run.would_rent), dry_run.useful_nodes, dry_run.nothing_left) == (4, 4, False)
+    assert list_phases(owner.stored) == ["starting", "starting"]
+    environment = owner.provider.orders[0].environment
+    assert environment["RENTAL_SOURCE"] == "http://a.example:8770/package/abc"
+    assert environment["RENTAL_URL"] == "https://api.example"
+
+
+@in_virtual_time
+async def test_the_services_drain_machines_check_their_gpus_and_read_their_traffic(owner):
+    meter = TrafficCostMeter(price=TrafficPrice(upload=0.01))
+    ledger = build_ledger(
+        build_rental("aa", "draining", heard_at=NOW),
+        build_rental("bb", heard_at=NOW, gpus=1),
+        build_rental("cc", heard_at=NOW, traffic=meter),
+        proofs={"vast": build_proof(1)},
+    )
+    service = await owner.start(ledger)
+    async with owner.running():
+        assert list_phases(service.ledger) == ["ending", "joined", "joined"]
+        assert set(owner.peers.called) == {"guest.bb", "guest.cc"}
+
+
+@in_virtual_time
+async def test_machines_that_cannot_be_supervised_fail_the_duty(owner):
+    await owner.start(build_ledger(build_rental(heard_at=NOW), charged_at=NOW - 1))
+    await owner.service.maintain_renter_role()
+    owner.provider.errors["list"] = ProviderError("bad key")
+    async with owner.running():
+        assert owner.node.duties.statuses[0].last_error == "cannot list the machines at vast: bad key"
+        owner.provider.errors.clear()
+        owner.cluster.advance(30)
+        await asyncio.sleep(30)
+        assert owner.node.duties.statuses[0].last_success_at == NOW + 30
+
+
+@pytest.mark.parametrize(
+    ("stored", "settings"),
+    [
+        (build_ledger(build_rental(), plan=RentalPlan()), {}),
+        (build_ledger(), {}),
+        (None, {"machines": (MachineRequest(provider="vast"),)}),
+    ],
+)
+@in_virtual_time
+async def test_a_node_with_machines_or_a_plan_rents_until_another_has_the_role(owner, stored, settings):
+    service = await owner.start(stored, **settings)
+    await service.maintain_renter_role()
+    assert service.renter is not None
+    owner.cluster.advance(LEASE_S + 1)
+    owner.give_role_to("b")
+    owner.peers.records["b"] = build_ledger(node="b", charged_at=NOW - 60)
+    await service.maintain_renter_role()
+    assert service.renter is None
+    assert service.ledger == owner.stored == owner.peers.records["b"]
+
+
+@in_virtual_time
+async def test_a_renter_that_was_replaced_while_it_slept_waits_for_new_lists(owner):
+    service = await owner.start(build_ledger())
+    await service.maintain_renter_role()
+    owner.cluster.advance(LEASE_S + 1)
+    owner.give_role_to("b")
+    owner.cluster.advance(LEASE_S + 1)
+    await service.maintain_renter_role()
+    assert service.ledger.trusted_from > owner.cluster.now
+
+
+@in_virtual_time
+async def test_a_new_renter_fetches_the_ledger_of_the_last_one(owner):
+    owner.give_role_to("b")
+    owner.peers.records["b"] = build_ledger(node="b", past_dollars=6)
+    service = await owner.start()
+    with pytest.raises(StorageError, match="cannot rent machines right now"):
+        await service.set_budget(BudgetChangeRequest())
+    owner.cluster.advance(LEASE_S + 1)
+    await service.apply_start_budget(5.0)
+    assert (owner.stored.node, owner.stored.plan.budget_dollars) == ("a", 11)
+
+
+@in_virtual_time
+async def test_a_start_budget_is_not_granted_again_after_the_ledger_was_damaged(owner):
+    service = await owner.start(StorageError("damaged"))
+    await service.apply_start_budget(5.0)
+    assert (owner.stored.plan.budget_dollars, owner.stored.start_budget) == (0, 5)
+    await service.set_budget(BudgetChangeRequest(end_all=True))
+    assert not list(service.conditions())
+
+
+@in_virtual_time
+async def test_a_node_without_keys_neither_rents_nor_serves_a_package(owner):
+    service = await owner.start(StorageError("damaged"), keys={}, source=None)
+    assert (service.services, service.package, service.ledger.end_all_at) == ((), None, 0)
+    assert service.cost_report().join_problem == ""
+    with pytest.raises(RequestError, match="no provider API key"):
+        await owner.call("POST /admin/budget", build_request())
+
+
+@in_virtual_time
+async def test_the_package_is_served_only_to_those_who_know_its_digest(owner):
+    async def download(digest):
+        return await owner.call("GET /package/{digest}", SimpleNamespace(match_info={"digest": digest}))
+
+    await owner.start(source=None)
+    assert await download("abc") == "archive"
+    with pytest.raises(RequestError):
+        await download("abd")
+    await owner.start()
+    with pytest.raises(RequestError):
+        await download("abc")
+
+
+@in_virtual_time
+async def test_costs_come_from_the_renter_and_a_budget_must_be_sent_there(owner):
+    await owner.start()
+    assert json.loads(await owner.call("GET /costs"))["node"] == "a"
+    owner.give_role_to("b")
+    assert json.loads(await owner.call("GET /costs"))["node"] == "b"
+    with pytest.raises(RequestError, match="b rents the machines"):
+        await owner.call("POST /admin/budget", build_request())
+
+
+@pytest.mark.parametrize(
+    ("body", "message"),
+    [({"max_nodes": 5000}, "out of range"), ({"trial": True, "allow_dollars": 1, "request_id": "r"}, "cannot begin")],
+)
+@in_virtual_time
+async def test_an_impossible_budget_request_is_refused(owner, body, message):
+    await owner.start(build_ledger(build_rental()))
+    with pytest.raises(RequestError, match=message):
+        await owner.call("POST /admin/budget", build_request(**body))
+
+
+@in_virtual_time
+async def test_only_the_request_that_lifts_end_all_says_so(owner):
+    await owner.start()
+    responses = [
+        await owner.call("POST /admin/budget", build_request(end_all=end_all)) for end_all in (True, True, False, False)
+    ]
+    assert [json.loads(response)["end_all_lifted"] for response in responses] == [False, False, True, False]

@@ -4,8 +4,12 @@ import io
 import shutil
 import tarfile
 from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
 
 from p2p.rental import source_package
+from ringrift_core.errors import StorageError
 from tests.tidy import ROOT
 
 
@@ -18,3 +22,31 @@ def test_the_package_has_what_an_installation_needs_and_no_settings_of_the_user(
     monkeypatch.setattr(source_package, "ROOT", tmp_path)
     with tarfile.open(fileobj=io.BytesIO(source_package.build_source_package().archive)) as archive:
         assert set(archive.getnames()) == needed | {"pyproject.toml"}
+
+
+def test_scripts_and_programs_are_executable_and_all_files_keep_their_content(tmp_path):
+    modes = {"install.sh": 0o644, "program": 0o700, "module.py": 0o600}
+    for name, mode in modes.items():
+        (tmp_path / name).write_text(name)
+        (tmp_path / name).chmod(mode)
+    packed = source_package.build_archive({name: tmp_path / name for name in modes})
+    with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+        unpacked = {archive.extractfile(member).read(): member.mode for member in archive}
+    assert unpacked == {b"install.sh": 0o755, b"program": 0o755, b"module.py": 0o644}
+
+
+@pytest.mark.parametrize("foreign_file", ["deploy/notes", "pyproject.toml"])
+def test_an_installed_release_takes_the_installer_from_its_shared_files(tmp_path, monkeypatch, foreign_file):
+    for name in (foreign_file, "share/ringrift/LICENSE"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    monkeypatch.setattr(source_package, "ROOT", tmp_path)
+    monkeypatch.setattr(source_package.metadata, "files", lambda _: None)
+    with pytest.raises(StorageError, match="is not installed"):
+        source_package.build_source_package()
+
+    project = Path(shutil.copy(ROOT / "pyproject.toml", tmp_path / "share/ringrift"))
+    installed = [SimpleNamespace(match=project.match, locate=lambda: project)]
+    monkeypatch.setattr(source_package.metadata, "files", lambda _: installed)
+    with tarfile.open(fileobj=io.BytesIO(source_package.build_source_package().archive)) as archive:
+        assert archive.getnames() == ["LICENSE", "pyproject.toml"]

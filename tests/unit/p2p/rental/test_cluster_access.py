@@ -1,0 +1,86 @@
+"""What renting reads from the cluster's state and writes to it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from managers.rental.view_builder import RenterObservations
+from managers.state.commands import Drain, InitClusterId, SetVoters, TakeRole
+from managers.state.records.members import RENTER
+from p2p.rental.cluster_access import ORDER_S, LiveClusterAdapter
+from p2p.rental.source_package import SourcePackage
+from p2p.transport.client.errors import RequestError
+from ringrift_core.config.schema import Settings
+from ringrift_core.errors import RingriftError
+from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.nodes.lone_node import StubNode
+from tests.unit.p2p.rental.scripted_renting import in_virtual_time
+
+PACKAGE = SourcePackage(b"", "0" * 64)
+GUEST = "guest.aaaaaaaa"
+
+
+def build_adapter(package=PACKAGE, admin=None, observe=None):
+    cluster = StateBuilder("a")
+    cluster.join(addresses=("owner.example:8770",))
+    cluster.do(SetVoters(voters=("a",)))
+    cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
+    cluster.join(GUEST, raft_address="")
+    node = StubNode(cluster, settings=Settings())
+    return cluster, LiveClusterAdapter(node, admin, ["https://api.example"], package, observe)
+
+
+@pytest.mark.parametrize(("holder", "spare_s", "may_order"), [("a", 1, True), ("a", -1, False), ("b", 1, False)])
+def test_the_role_counts_only_if_it_outlasts_an_order(holder, spare_s, may_order):
+    cluster, adapter = build_adapter()
+    cluster.join("b")
+    assert not adapter.holds_renter_role()
+    cluster.do(TakeRole(role=RENTER, node=holder, session=1, lease_s=ORDER_S + spare_s))
+    assert adapter.holds_renter_role() == may_order
+
+
+@in_virtual_time
+async def test_a_new_machine_is_invited_as_rented_for_the_given_time():
+    cluster, adapter = build_adapter()
+    node, _ = await adapter.create_join_token(600)
+    assert cluster.state.is_rented(node)
+    assert cluster.state.invitations[node].expires_at == cluster.now + 600
+
+
+@in_virtual_time
+async def test_no_machine_is_invited_without_a_package_to_install():
+    _, adapter = build_adapter(package=None)
+    with pytest.raises(RingriftError, match="see its log"):
+        await adapter.create_join_token(600)
+
+
+@in_virtual_time
+async def test_pauses_and_resumptions_reach_the_state_or_raise():
+    cluster, adapter = build_adapter()
+    cluster.do(Drain(node=GUEST, draining=True))
+    await adapter.resume(GUEST)
+    await adapter.pause_games((GAME,))
+    assert not cluster.state.members[GUEST].draining
+    assert adapter.view().paused_games == (GAME,)
+    with pytest.raises(RingriftError, match="was refused"):
+        await adapter.resume("unknown")
+
+
+@in_virtual_time
+async def test_removing_a_node_twice_is_not_an_error():
+    members = {GUEST}
+
+    async def remove(node):
+        if node not in members:
+            raise RequestError("not a member")
+        members.remove(node)
+
+    _, adapter = build_adapter(admin=SimpleNamespace(remove=remove))
+    await adapter.remove_node(GUEST)
+    await adapter.remove_node(GUEST)
+    assert not members
+
+
+def test_the_view_includes_the_observations_of_the_node():
+    _, adapter = build_adapter(observe=lambda: RenterObservations(withdrawn={GUEST}))
+    assert adapter.view().nodes[GUEST].is_withdrawn

@@ -1,0 +1,24 @@
+"""The environment with which a rented machine starts."""
+
+import pytest
+
+from p2p.rental.launch_spec import build_launch_spec
+from ringrift_core.errors import InvalidArgumentError
+
+
+def test_the_digest_is_split_from_the_source_and_empty_variables_are_left_out():
+    order = build_launch_spec(
+        "name", "token", "http://owner.example/a#sha256=abc", lost_minutes=7, options=["-a", "-b"]
+    )
+    assert order.environment == {
+        "RENTAL_TOKEN": "token",
+        "RENTAL_SOURCE": "http://owner.example/a",
+        "RENTAL_SHA256": "abc",
+        "RENTAL_LOST_MINUTES": "7",
+        "RENTAL_OPTIONS": "-a -b",
+    }
+
+
+def test_an_option_that_the_shell_would_split_is_refused():
+    with pytest.raises(InvalidArgumentError, match="spaces"):
+        build_launch_spec("name", "token", "source", options=["--cores 2"])

@@ -1,0 +1,46 @@
+"""`rent --end-all` works from the ledger's file while no node is running."""
+
+import asyncio
+from contextlib import nullcontext
+
+import pytest
+
+from p2p.rental import stopped_node
+from p2p.rental.ledger_file import LedgerFile
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.errors import InvariantError, RingriftError
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental
+from tests.unit.p2p.rental.scripted_renting import ScriptedProvider, in_virtual_time
+
+
+@in_virtual_time
+async def test_all_machines_are_destroyed_including_those_that_the_ledger_lacks(tmp_path, monkeypatch):
+    provider = ScriptedProvider(build_ledger(build_rental(), build_rental("bb")))
+    loop = asyncio.get_running_loop()
+    monkeypatch.setattr(stopped_node, "open_provider_client", lambda *_: nullcontext(provider))
+    monkeypatch.setattr(stopped_node, "SteadyClock", lambda: lambda: NOW + loop.time())
+    file = LedgerFile(tmp_path / "rental.json")
+    await file.write(build_ledger(build_rental()))
+    shown = []
+    await stopped_node.destroy_all_machines(file, RentalSettings(lag_seconds=30), {"vast": "key"}, shown.append)
+    assert provider.machines == {}
+    assert [len(ledger.rentals) for ledger in shown] == [2, 2, 2, 0]
+    assert (await file.read()).end_all_at == NOW
+
+
+@in_virtual_time
+async def test_a_missing_ledger_or_key_is_an_error(tmp_path):
+    file = LedgerFile(tmp_path / "data" / "rental.json")
+    with pytest.raises(RingriftError, match="no machines were rented"):
+        await stopped_node.destroy_all_machines(file, RentalSettings(), {}, print)
+    await file.write(build_ledger(build_rental()))
+    with pytest.raises(RingriftError, match="rented from vast, but no matching API key"):
+        await stopped_node.destroy_all_machines(file, RentalSettings(), {}, print)
+
+
+@in_virtual_time
+async def test_a_stopped_node_never_rents():
+    with pytest.raises(InvariantError):
+        await stopped_node.OfflineClusterStub().create_join_token(60)
+    with pytest.raises(InvariantError):
+        stopped_node.order_builder_that_raises(MachineRequest(provider="vast"), "name", "token")
