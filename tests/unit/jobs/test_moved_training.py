@@ -1,14 +1,18 @@
 """A run that has begun elsewhere continues here if it is the one of the job, and else leaves no trace."""
 
+import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import torch
 
-from ringrift_core.errors import RingriftError
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.jobs import moved_training
 from ringrift_core.jobs.moved_training import restore_run_archive
 from ringrift_core.jobs.spec import TrainingSpec
+from ringrift_core.storage import TEMP_PREFIX
 from ringrift_core.training.run_files.migration_archive import RunArchiveHeader, pack_run
 from ringrift_core.training.run_files.run_folder import read_saved_step
 from tests.support.builders.training_shards import games, shard, spec, train
@@ -73,3 +77,26 @@ def test_a_run_from_which_the_job_cannot_continue_changes_nothing(
     with pytest.raises(RingriftError):
         restore_run_archive(asked, copy_of(stopped.out))
     assert [it.name for it in asked.out.parent.rglob("*")] == ["run", "kept"]
+
+
+@pytest.mark.parametrize(("archive", "code", "kept", "log"), [("new", 0, "new", ""), ("bad", 2, "old", "error: bad\n")])
+def test_the_command_replaces_the_whole_run_durably_or_says_why_not(
+    tmp_path, monkeypatch, capsys, archive, code, kept, log
+):
+    def check_resumable():
+        if archive == "bad":
+            raise StorageError("bad")
+
+    synced = []
+    (tmp_path / "run" / "old").mkdir(parents=True)
+    (tmp_path / f"{TEMP_PREFIX}run" / "left by a killed attempt").mkdir(parents=True)
+    session = SimpleNamespace(check_resumable=check_resumable)
+    monkeypatch.setattr(moved_training, "TrainingSession", lambda *_, **__: session)
+    monkeypatch.setattr(moved_training, "unpack_run", lambda copy, folder: (folder / copy.name).mkdir(parents=True))
+    monkeypatch.setattr(moved_training, "fsync_folder", synced.append)
+    monkeypatch.setattr(moved_training, "lower_priority", lambda: None)
+    monkeypatch.setattr(sys, "argv", ["moved_training", spec(tmp_path, tmp_path / "run").model_dump_json(), archive])
+    assert moved_training.main() == code
+    assert [path.name for path in tmp_path.rglob("*")] == ["run", kept]
+    assert capsys.readouterr().err == log
+    assert synced == ([] if code else [tmp_path])

@@ -1,8 +1,11 @@
 """The trial job with real training and games."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from ringrift_core.errors import TrainingError
+from ringrift_core.errors import DivergedError, TrainingError
+from ringrift_core.jobs import experiment_trial, training
 from ringrift_core.jobs.experiment_trial import choose_openings, run_trial
 from ringrift_core.jobs.spec import ExperimentTrialSpec
 from ringrift_core.training.trainer import Trainer
@@ -62,3 +65,60 @@ def test_trials_play_different_openings(blocks):
         opening.choices for n in range(4) for opening in choose_openings(ExperimentTrialSpec(**fields, number=n))
     }
     assert len(openings) >= (1024 if blocks == 256 else 1190)  # random ones may coincide
+
+
+@pytest.fixture
+def scripted(monkeypatch):
+    """A trial whose first variant trains longest and wins every game, and whose second variant diverges."""
+    script = SimpleNamespace(windows=[], openings=[], renewals=[], stop_in=None)
+
+    def train_on_rank(arm, _rank, emit, _stopped, window):
+        script.windows.append((arm.out.name, window))
+        emit({"event": "window"})
+        emit({"event": "progress", "step": arm.steps // 2, "steps": arm.steps})
+        if arm.out.name == "diverging":
+            raise DivergedError("the loss is NaN")
+        emit({"event": "stopped" if script.stop_in == "training" else "done"})
+
+    def play_match(_key, players, openings, beat):
+        assert players == ["longest", "base"]
+        script.openings += openings
+        beat()
+        return SimpleNamespace(blocks=lambda: [0, 0, len(openings)])
+
+    lease = SimpleNamespace(renew=lambda: script.renewals.append(len(script.openings)))
+    monkeypatch.setattr(training, "train_on_rank", train_on_rank)
+    monkeypatch.setattr(experiment_trial, "read_window", lambda path: path.parent.name)
+    monkeypatch.setattr(experiment_trial, "build_player_and_evaluator", lambda name, *_: (name, None))
+    monkeypatch.setattr(experiment_trial, "play_match", play_match)
+    monkeypatch.setattr(experiment_trial, "GpuPriorityLease", lambda: lease)
+    monkeypatch.setattr(experiment_trial, "CHUNK_BLOCKS", 3)
+    arms = {"base": (8, 16), "longest": (4, 64), "diverging": (2, 16)}
+    runs = [spec("data", name, steps=steps, batch=batch) for name, (steps, batch) in arms.items()]
+    script.trial = ExperimentTrialSpec(kind="trial", game=KEY, players=list(arms), runs=runs, seed=1, blocks=4)
+    return script
+
+
+def test_the_longest_run_chooses_the_window_and_a_diverged_variant_forfeits(scripted):
+    reports = run(scripted.trial)
+    assert scripted.windows == [("longest", None), ("base", "longest"), ("diverging", "longest")]
+    assert reports.count({"event": "window"}) == 3
+    assert (reports[-1]["counts"], reports[-1]["diverged"]) == ([[0, 0, 4], [4, 0, 0]], [2])
+    assert scripted.openings == list(choose_openings(scripted.trial))
+    assert scripted.renewals == [3, 4]
+
+
+def test_progress_counts_each_run_and_each_match_as_one_stage(scripted):
+    assert [(report["share"], report["stage"]) for report in run(scripted.trial) if "stage" in report] == [
+        (0.1, "training variant 1, step 2 of 4"),
+        (0.3, "training the base, step 4 of 8"),
+        (0.5, "training variant 2, step 1 of 2"),
+        (0.6, "playing variant 1, 0 of 8 games finished"),
+        (0.75, "playing variant 1, 6 of 8 games finished"),
+    ]
+
+
+@pytest.mark.parametrize("stage", ["training", "match"])
+def test_a_stopped_trial_has_no_result(scripted, stage):
+    scripted.stop_in = stage
+    assert run(scripted.trial, lambda: stage == "match")[-1] == {"event": "stopped"}

@@ -1,5 +1,7 @@
 """Merged shards have the games of their parts, and nothing counts twice."""
 
+import shutil
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -8,16 +10,20 @@ import pytest
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
+from ringrift_core.selfplay import __main__ as merge_command
 from ringrift_core.selfplay import merge_policy, shard_merge
 from ringrift_core.selfplay.merge_policy import is_merge_due
 from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_index import ShardIndex
-from ringrift_core.selfplay.shard_io import read_shard
+from ringrift_core.selfplay.shard_io import read_shard, write_shard_columns
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPlayer
-from ringrift_core.selfplay.shard_merge import group_for_merging, merge_folder
+from ringrift_core.selfplay.shard_merge import find_contained_shards, group_for_merging, merge_folder
 from ringrift_core.training.replay_window.window_builder import ShardReader, build_replay_window
 from tests.support.builders.manifests import NOON, manifest
+from tests.support.builders.played_games import edit_manifest
 from tests.support.builders.training_shards import games, shard
+from tests.support.system.io_errors import unreadable
 
 KEY = ConfigKey.parse("hex8_2p")
 NETS = [ShardPlayer(f"net {number}", f"{number}" * 64) for number in range(1, 4)]
@@ -135,3 +141,54 @@ def test_a_damaged_part_is_merged_with_nothing(tmp_path: Path):
     paths[1].write_bytes(b"damaged")
     assert merge_folder(tmp_path, NOON + timedelta(days=1)) == []
     assert merge_folder(tmp_path, NOON) == []
+
+
+@pytest.mark.usefixtures("few")
+def test_a_part_counts_as_contained_only_if_the_merged_shard_really_has_its_games(tmp_path):
+    paths = written(tmp_path)
+    names = [path.stem for path in paths]
+    (path,) = merge_folder(tmp_path, NOON + timedelta(days=1))
+    assert find_contained_shards(path, paths) == names[:3]
+    with unreadable(paths[0]), pytest.raises(ShardError):
+        find_contained_shards(path, paths)
+
+    merged = read_shard(path)
+    header = merged.manifest.header
+    parts = merged.manifest.parts
+    for forged_header, forged_parts, contained in [
+        (header, parts[::-1], names[1:2]),
+        (replace(header, swap=False), parts, []),
+        (replace(header, players=(*NETS[:2], ShardPlayer("other", "f" * 64))), parts, names[:2]),
+    ]:
+        forged = write_shard_columns(tmp_path / "forged", merged.columns, forged_header, forged_parts)
+        assert find_contained_shards(forged, paths) == contained
+        delete([forged])
+    paths[0].write_bytes(b"damaged")
+    assert find_contained_shards(path, paths) == names[1:3]
+
+
+@pytest.mark.usefixtures("few")
+def test_the_command_merges_neither_misnamed_copies_nor_games_by_other_rules(tmp_path, monkeypatch, capsys):
+    paths = written(tmp_path, 5)
+    edit_manifest(paths[0], lambda fields: fields.update(rules_digest="0" * 64))
+    for suffix in (".npz", ".json"):
+        shutil.copy(paths[1].with_suffix(suffix), tmp_path / f"{'f' * 16}{suffix}")
+        (tmp_path / f"{'0' * 16}{suffix}").touch()
+    before = set(tmp_path.glob("*.npz"))
+    monkeypatch.setattr("os.nice", lambda _: 0)
+    monkeypatch.setattr("sys.argv", ["merge", str(tmp_path), (NOON + timedelta(days=1)).isoformat()])
+    merge_command.main()
+    assert capsys.readouterr().out == "1\n"
+    (merged,) = set(tmp_path.glob("*.npz")) - before
+    assert [part.stem for part in read_shard(merged).manifest.parts] == [path.stem for path in paths[1:4]]
+    with unreadable(tmp_path), pytest.raises(SystemExit, match="Permission denied"):
+        merge_command.main()
+
+
+@pytest.mark.usefixtures("few")
+@pytest.mark.parametrize("limit", ["BYTES_MAX", "PLAYERS_MAX"])
+def test_a_group_ends_at_the_limits_of_the_format(monkeypatch, limit):
+    manifests = [manifest(hour, players=(net,)) for hour, net in enumerate(NETS)]
+    two_shards = {"BYTES_MAX": 2 * manifests[0].blob.size_bytes, "PLAYERS_MAX": 2}
+    monkeypatch.setattr(shard_merge, limit, two_shards[limit])
+    assert list(group_for_merging(manifests)) == [manifests[:2]]
