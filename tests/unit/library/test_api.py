@@ -53,3 +53,39 @@ def test_a_match_is_reproducible_and_the_last_player_fills_the_seats():
     first, second = (ringrift.play_match(["heuristic", "random"], "Hex8 3p", games=5) for _ in range(2))
     assert first == second
     assert (first.names[1:], len(first.games)) == (("random", "random"), 6)
+
+
+@pytest.mark.parametrize(("players", "games"), [("random", 2), (["random"], 2), (["random", "random"], 0)])
+def test_a_match_needs_two_players_and_a_game(players, games):
+    with pytest.raises(ringrift.RulesError, match="a match needs"):
+        ringrift.play_match(players, "hex8_2p", games=games)
+
+
+def test_the_expert_needs_a_game():
+    with pytest.raises(ringrift.RulesError, match="its own expert"):
+        ringrift.load_net("expert")
+
+
+def test_a_finished_game_has_no_action_or_evaluation():
+    game = ringrift.Game.start("hex8_2p")
+    rng = np.random.default_rng(1)
+    while not game.over:
+        game.decide(rng.choice(game.legal_decisions()))
+    for function in (ringrift.choose_action, ringrift.evaluate):
+        with pytest.raises(ringrift.RulesError, match="the game is over"):
+            function(None, game)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"batch_games": 0}, "at least 1"),
+        ({"max_games": 0}, "at least 1"),
+        ({}, "several games"),
+        ({"game": "hex8_2p"}, "has no games"),
+    ],
+)
+def test_samples_need_valid_limits_and_a_game_that_the_folder_has(tmp_path, options, message):
+    (tmp_path / "arrays.npz").touch()
+    with pytest.raises(ringrift.RingriftError, match=message):
+        list(ringrift.iter_samples(tmp_path, **options))

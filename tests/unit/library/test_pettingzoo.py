@@ -48,3 +48,31 @@ def test_an_illegal_action_changes_nothing():
         with pytest.raises(RulesError):
             environment.step(action)
     assert environment.render() == before
+
+
+def test_each_agent_collects_its_reward_and_a_reset_starts_over():
+    environment = env("hex8_3p")
+    environment.reset()
+    first = environment.observe("player_0")
+    assert environment.observation_space("player_0").contains(first)
+    assert environment.action_space("player_0").n == len(first["action_mask"])
+    assert environment.observe("player_1")["observation"][..., PLANES.index("observer")].max() == 1
+    rng = np.random.default_rng(1)
+    rewards = []
+    for _ in environment.agent_iter():
+        _, reward, is_over, _, _ = environment.last(observe=False)
+        if is_over:
+            rewards.append(reward)
+        environment.step(None if is_over else rng.choice(environment.unwrapped.game.legal_decisions()))
+    assert sorted(rewards) == [-0.5, -0.5, 1]
+    environment.reset()
+    assert np.array_equal(environment.observe("player_0")["observation"], first["observation"])
+    assert list(environment.rewards.values()) == [0, 0, 0]
+
+
+def test_the_human_render_mode_prints_the_board(capsys):
+    environment = env(render_mode="human")
+    environment.reset()
+    assert capsys.readouterr().out == environment.unwrapped.game.text() + "\n"
+    with pytest.raises(RulesError, match="unknown render mode"):
+        env(render_mode="rgb_array")

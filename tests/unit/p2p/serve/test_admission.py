@@ -1,13 +1,19 @@
 """The file of tokens, the limits of callers, and the options that the server refuses."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from aiohttp import web
 
+from p2p.api.route_spec import GAME_BYTES_MAX
+from p2p.serve import admission
 from p2p.serve.admission import CallerRateLimiter, CallerTokens
+from p2p.serve.move_server import ROUTES
 from p2p.serve.options import ServeOptions, parse_networks
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
+from tests.support.nodes.direct_calls import FakeRequest, in_virtual_time, now
 
 A, B = "a-token-of-a-test-0001", "b-token-of-a-test-0002"
 OPTIONS = {
@@ -94,3 +100,108 @@ def test_allowed_networks_are_normalized_and_open_a_public_address():
     ServeOptions(**OPTIONS | {"host": "0.0.0.0", "networks": networks})
     with pytest.raises(ConfigError, match=r"--allow-network .*game-server.*CIDR"):
         parse_networks(["game-server"])
+
+
+def test_a_burst_grows_with_the_rate_and_the_least_recent_caller_is_forgotten(monkeypatch):
+    fast = CallerRateLimiter(1, 5)
+    assert sum(is_admitted(fast, "a") for _ in range(20)) == 10
+    monkeypatch.setattr(admission, "CALLERS_MAX", 2)
+    slow = CallerRateLimiter(1, 0.1)
+    assert [is_admitted(slow, caller) for caller in "abacab"] == [True, True, False, True, False, True]
+
+
+class GuardedServer:
+    def __init__(self, **changes):
+        self.counted = []
+        self.guard = admission.ServeRequestGuard(ROUTES, ["/ai/move"], ServeOptions(**OPTIONS | changes), self)
+
+    def record_request(self, *fields):
+        self.counted.append(fields)
+
+    async def send(self, line, status=200, **fields):
+        async def handle(_request):
+            return web.Response(status=status)
+
+        return await self.guard.middleware(FakeRequest(*line.split(), **fields), handle)
+
+
+@pytest.mark.parametrize(
+    ("allowed", "origin", "status", "granted"),
+    [
+        ("*", "https://a.test", 204, True),
+        ("https://a.test", "https://a.test", 204, True),
+        ("https://a.test", "https://b.test", 403, False),
+        ("*", None, 204, False),
+    ],
+)
+@in_virtual_time
+async def test_a_preflight_grants_access_only_to_allowed_origins(allowed, origin, status, granted):
+    response = await GuardedServer(origins=(allowed,)).send("OPTIONS /move", headers={"Origin": origin})
+    assert (response.status, "Access-Control-Allow-Origin" in response.headers) == (status, granted)
+
+
+@in_virtual_time
+async def test_requests_are_counted_by_route_and_unknown_paths_share_one_label(monkeypatch):
+    monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: 100 + now()))
+    server = GuardedServer()
+    await server.send("GET /api/replay/1")
+    await server.send("GET /api/replays")
+    await server.send("POST /move", content_length=GAME_BYTES_MAX + 1)
+    await server.send("POST /move", upload_s=2)
+    assert server.counted == [
+        ("other", 501, "", 0),
+        ("other", 404, "", 0),
+        ("/move", 413, "", 0),
+        ("/move", 200, "", 2),
+    ]
+
+
+@in_virtual_time
+async def test_a_wrong_token_gets_a_challenge(tmp_path):
+    server = GuardedServer()
+    server.guard.tokens = tokens(tmp_path, f"bot {A}")
+    for header in (f"Bearer {B}", f"Basic {A}"):
+        response = await server.send("GET /players", headers={"Authorization": header})
+        assert (response.status, "WWW-Authenticate" in response.headers) == (401, True)
+
+
+@in_virtual_time
+async def test_callers_without_tokens_are_limited_by_address():
+    server = GuardedServer(per_s=1e-6)
+    responses = [await server.send("GET /players", remote=f"192.0.2.{host}") for host in (1, 2, 1)]
+    assert [response.status for response in responses] == [200, 200, 429]
+
+
+@in_virtual_time
+async def test_a_closing_server_ends_each_connection():
+    server = GuardedServer()
+    server.guard.is_closing = True
+    assert (await server.send("GET /players")).keep_alive is False
+
+
+@in_virtual_time
+async def test_only_failures_of_the_web_game_are_logged(caplog):
+    server = GuardedServer()
+    for line, status in [("POST /move", 503), ("POST /ai/move", 200), ("POST /ai/move", 499)]:
+        await server.send(line, status)
+    assert caplog.text == ""
+    await server.send("POST /ai/move", 503)
+    assert "127.0.0.1" in caplog.text
+
+
+def test_tokens_or_public_open_a_public_address(tmp_path):
+    for permission in ({"tokens": tmp_path}, {"public": True}):
+        assert ServeOptions(**OPTIONS | {"host": "192.0.2.1", **permission}).host == "192.0.2.1"
+
+
+@pytest.mark.parametrize("follow", [("ftp://a.test",), ("http://me@a.test",), ("http://",), (".", "..")])
+def test_only_one_folder_or_plain_node_urls_can_be_followed(follow):
+    with pytest.raises(ConfigError, match="--follow"):
+        ServeOptions(**OPTIONS | {"follow": follow})
+
+
+def test_each_source_has_its_own_cache_however_its_url_is_written():
+    sources = ("http://a.test", "http://A.test:80/", "http://b.test", ".", "..")
+    folders = [ServeOptions(**OPTIONS | {"follow": (source,)}).cache_folder for source in sources]
+    assert folders[0] == folders[1]
+    assert len(set(folders)) == 4
