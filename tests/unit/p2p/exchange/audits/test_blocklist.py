@@ -5,7 +5,13 @@ from types import SimpleNamespace
 import pytest
 
 from managers.machine.node_folder import NodeFolder
+from managers.state.commands import Drain
 from p2p.exchange.audits.blocklist import DRAIN_S, GuestGameBlocklist
+from p2p.exchange.audits.withdrawal_file import read_withdrawals
+from p2p.exchange.manifests import GuestWithdrawal
+from ringrift_core.errors import StorageError
+from tests.support.builders.cluster_state import START
+from tests.support.nodes.exchange_node import INVITED, RENTED, write_file
 
 GUEST = "guest.0000000a"
 
@@ -36,3 +42,56 @@ def test_a_guest_may_join_at_any_moment_of_a_pass(tmp_path, reads_before_join):
     blocklist.reinstate_restored()
     blocklist.reinstate_restored()
     assert GUEST not in blocklist
+
+
+def test_a_withdrawal_survives_a_restart_without_a_quorum_and_is_replicated_once(build_node):
+    node = build_node("a", GUEST)
+    node.has_quorum = False
+    node.withdraw(GUEST)
+    assert not node.state.withdrawals
+    restarted = GuestGameBlocklist(node)
+    assert restarted.withdrawal_times == {GUEST: START}
+    node.has_quorum = True
+    node.run(restarted.publish())
+    published = node.state
+    assert published.withdrawals[GUEST].reason == "false games"
+    node.run(restarted.publish())
+    assert node.state is published
+    restarted.set_withdrawal(GUEST, "")
+    node.run(restarted.publish())
+    assert GUEST not in node.files.withdrawn, "the later decision wins, even within the same instant"
+    assert node.files.audit_failures == {}
+
+
+@pytest.mark.parametrize(("name", "schema"), [(RENTED, 3), ("a", 2)])
+def test_guests_and_old_schemas_do_not_replicate_withdrawals(build_node, name, schema):
+    node = build_node(name, GUEST, schema=schema)
+    before = node.state
+    node.withdraw(GUEST)
+    assert node.state is before
+    node.files.withdrawn.merge({INVITED: GuestWithdrawal(at=1, why="reported")})
+    assert (INVITED in node.files.withdrawn) == (schema == 2)
+
+
+def test_only_a_member_that_works_long_after_its_withdrawal_counts_as_restored(build_node):
+    node = build_node("a", GUEST, RENTED)
+    blocklist = node.files.withdrawn
+    for guest in (GUEST, RENTED, INVITED):
+        node.withdraw(guest)
+    node.cluster.do(Drain(node=RENTED))
+    blocklist.reinstate_restored()
+    assert blocklist.withdrawn_member_reasons.keys() == {GUEST, RENTED}
+    for _ in range(2):
+        node.advance(DRAIN_S + 1)
+        blocklist.reinstate_restored()
+        assert blocklist.withdrawal_times.keys() == {RENTED, INVITED}
+        assert blocklist.known[GUEST].at == START + DRAIN_S + 1
+
+
+def test_a_damaged_file_is_reported_and_replaced(build_node):
+    node = build_node("a")
+    write_file(node.folder.withdrawn, b"damaged")
+    with pytest.raises(StorageError, match="is damaged"):
+        read_withdrawals(node.folder)
+    GuestGameBlocklist(node).set_withdrawal(GUEST, "false games")
+    assert read_withdrawals(node.folder).keys() == {GUEST}

@@ -1,5 +1,6 @@
 """Which nets a node deletes, so that it can learn for months."""
 
+import os
 import shutil
 from dataclasses import replace
 from datetime import timedelta
@@ -13,14 +14,15 @@ from managers.state.commands import Enqueue
 from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.retention import net_eviction
 from p2p.exchange.retention.net_eviction import choose_evicted_nets, unneeded_nets
-from p2p.exchange.retention.net_retention import NetRetention
+from p2p.exchange.retention.net_retention import STALLED_S, NetRetention
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import FileExchangeSettings
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
-from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay, single_node
+from tests.support.builders.cluster_state import GAME, START, StateBuilder, digest, selfplay, single_node
 from tests.support.builders.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster
+from tests.support.nodes.exchange_node import write_file
 from tests.support.nodes.file_holder import build_model_version
 from tests.support.nodes.lone_node import StubNode
 
@@ -116,3 +118,15 @@ def test_a_full_rented_disk_loses_ended_runs_but_nothing_of_a_running_job(tmp_pa
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
     NetRetention(StubNode(cluster, RENTED[0], settings=Settings(), folder=folder)).delete_unneeded()
     assert [path for path in kept + deleted if path.exists()] == kept
+
+
+def test_stalled_downloads_are_deleted_only_from_a_full_disk(build_node):
+    node = build_node("a")
+    for name, age_s in [("stalled.part", STALLED_S + 1), ("active.part", STALLED_S - 1)]:
+        write_file(node.folder.incoming / name, b"chunk")
+        os.utime(node.folder.incoming / name, (START, START - age_s))
+    NetRetention(node).delete_unneeded()
+    assert len(list(node.folder.incoming.glob("*.part"))) == 2
+    node.free_bytes = 0
+    node.start_service(NetRetention(node))
+    assert [path.name for path in node.folder.incoming.glob("*.part")] == ["active.part"]

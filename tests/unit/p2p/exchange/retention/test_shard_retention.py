@@ -13,10 +13,12 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from p2p.exchange.retention import shard_retention
-from p2p.exchange.retention.shard_retention import ShardRetention, find_expired_shards
+from p2p.exchange.retention.shard_retention import ShardRetention, disk_shortage_bytes, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import single_node
+from ringrift_core.training.run_files.run_folder import WINDOW_FILE
+from tests.support.builders.cluster_state import START, A, single_node
+from tests.support.nodes.exchange_node import INVITED, RENTED, SHARD_BYTES, digests, fake_shard, write_file
 from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
 from tests.support.nodes.lone_node import StubNode
 
@@ -79,3 +81,46 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
 def test_an_audited_guest_deletes_what_has_left_the_window_and_then_copies(lacking, deleted):
     mine = [SimpleNamespace(game=GAME, at=at, own=at % 2 == 0, size_bytes=10) for at in reversed(range(6))]
     assert [it.at for it in shard_retention.choose_guest_evictions(mine, {GAME: 2}, lacking)] == deleted
+
+
+def test_a_full_disk_loses_no_more_than_needed_and_first_what_an_own_node_holds(build_node):
+    node = build_node("a", "b", INVITED)
+    needed, *expired = (fake_shard(age_s, rows=100) for age_s in range(4))
+    node.store(needed, *expired)
+    node.count_games("a", START)
+    node.peers["b"].hold(expired[0])
+    node.peers[INVITED].hold(expired[1])
+    node.run(node.files.peers.refresh())
+    node.free_bytes += disk_shortage_bytes(node) - SHARD_BYTES // 2
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(shard_retention, "FREED_GB", SHARD_BYTES / 1e9)
+        node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(needed, expired[1])
+    assert node.files.table.deleted_until == {GAME: expired[0].ref.at}
+    assert not node.duty("game_retention").last_error
+
+
+def test_a_full_disk_is_reported_if_a_run_needs_all_old_shards(build_node):
+    node = build_node("a")
+    node.store(fake_shard(1))
+    write_file(node.folder.run("job") / WINDOW_FILE, fake_shard(1).manifest)
+    node.free_bytes = 0
+    node.run(ShardRetention(node.files).run_pass())
+    assert "no old shard could be deleted" in node.duty("game_retention").last_error
+
+
+def test_an_audited_guest_keeps_uncounted_shards_and_the_copies_that_it_trains_on(build_node):
+    node = build_node(RENTED)
+    node.cluster.train_net(A)
+    node.count_games(RENTED, START, rows=1_000_000)
+    counted, uncounted, recent_copy = map(fake_shard, (5000, 5001, 1))
+    node.store(counted, uncounted)
+    node.store(recent_copy, fake_shard(5002), own=False)
+    node.files.table.mark_replicated([counted.ref.stem])
+    node.free_bytes = 0
+    node.jobs.training_jobs = [SimpleNamespace(game=GAME)]
+    node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(uncounted, recent_copy)
+    node.jobs.training_jobs = []
+    node.run(ShardRetention(node.files).run_pass())
+    assert node.stored_shards() == digests(uncounted)

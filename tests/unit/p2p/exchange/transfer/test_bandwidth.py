@@ -6,7 +6,7 @@ import pytest
 
 from managers.files.file_ref import FileKind
 from p2p.exchange.transfer import bandwidth as module
-from p2p.exchange.transfer.bandwidth import TransferSlots
+from p2p.exchange.transfer.bandwidth import MBIT_MAX, TransferSlots, UploadSpeedMeter
 from tests.support.system.virtual_time import run_virtual
 
 
@@ -69,3 +69,12 @@ def test_shards_give_way_to_a_net_but_never_stand_still():
             assert await waited("shard") == 0
 
     run_virtual(run())
+
+
+@pytest.mark.parametrize(("writing_s", "mbit_s"), [([4, 2, 8], 40), ([1000], 1), ([0], MBIT_MAX)])
+def test_the_upload_speed_is_that_of_the_fastest_large_transfer(writing_s, mbit_s):
+    meter = UploadSpeedMeter()
+    meter.record_transfer(1000, 0)
+    for seconds in writing_s:
+        meter.record_transfer(10_000_000, seconds)
+    assert meter.peak_mbit_s == mbit_s
