@@ -91,3 +91,13 @@ def test_digests_are_equal_where_the_same_is_known():
     other.remove("b")
     one.remove("b")
     assert one.digest == other.digest
+
+
+def test_a_copy_of_a_table_has_the_same_view_and_is_independent():
+    table = MemberTable()
+    table.upsert(MemberState(record("a"), MemberStatus.ALIVE, 0))
+    table.upsert(MemberState(record("hidden", reach=Dialability.OUTBOUND), MemberStatus.ALIVE, 0))
+    copy = table.copy()
+    assert (copy.members, copy.digest, copy.bucket_digests) == (table.members, table.digest, table.bucket_digests)
+    table.upsert(MemberState(record("a"), MemberStatus.DEAD, 0))
+    assert (len(copy.rings), len(table.rings)) == (2, 1)

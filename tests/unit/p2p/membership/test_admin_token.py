@@ -3,13 +3,16 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.state.commands import InitClusterId, Join, RemoveMember
+import pytest
+
+from managers.state.commands import InitClusterId, Join, RemoveMember, SetAdminToken
 from p2p.auth.access_tokens import ClusterTokenVerifier
 from p2p.auth.principals import Principal
 from p2p.auth.token_credentials import Credentials, SecretToken
 from p2p.membership.admin_token import AdminTokenSync
-from tests.support.builders.cluster_state import StateBuilder
+from tests.support.builders.cluster_state import A, B, StateBuilder
 from tests.support.nodes.lone_node import StubNode
+from tests.support.nodes.scripted_parts import on_virtual_time, run_services
 
 OLD, NEW, OTHER = "old-admin-token-of-a-test", "new-admin-token-of-a-test", "token-of-another-machine"
 
@@ -97,3 +100,35 @@ def test_the_token_changes_with_the_node_that_has_set_it():
         assert await cluster.obeys("c", OTHER, OTHER) == [True], "nobody is left who could change it"
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("holder", "own", "role", "expected"),
+    [
+        (None, B, "leader", (B, "a")),
+        (None, B, "voter", None),
+        ("a", B, "voter", (B, "a")),
+        ("a", B, "non-voter", (A, "a")),
+        ("b", A, "leader", (A, "a")),
+        ("b", A, "voter", (A, "b")),
+        ("b", B, "leader", (A, "b")),
+        ("removed", B, "leader", (B, "a")),
+        ("removed", B, "voter", (A, "removed")),
+    ],
+)
+@on_virtual_time
+async def test_only_its_voting_holder_or_else_the_leader_replaces_the_token(holder, own, role, expected):
+    node = StateBuilder()
+    for name in ("a", "b", "removed"):
+        node.join(name)
+    if holder:
+        node.do(SetAdminToken(digest=A, node=holder, session=1))
+    node.do(RemoveMember(node="removed"))
+    node.name = "a"
+    node.is_leader = role == "leader"
+    node.proposer = lambda _: SimpleNamespace(propose_once=lambda payload: asyncio.sleep(0, node.submit(payload)))
+    tokens = SimpleNamespace(hash_own_admin_token=lambda: asyncio.sleep(0, own))
+    async with run_services(AdminTokenSync(node, SimpleNamespace(is_voter=role != "non-voter"), tokens).service):
+        await asyncio.sleep(1)
+    token = node.state.admin_token
+    assert (token and (token.digest, token.node)) == expected

@@ -12,8 +12,9 @@ from managers.cluster.heartbeat_table import HeartbeatTable, NodeReport
 from p2p.consensus.raft.effects import DivergenceKind
 from p2p.consensus.recent_divergences import REASONS, RecentDivergences
 from p2p.consensus.voter_replica import RaftConsensus
-from p2p.node.voter_health import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
+from p2p.node.voter_health import POLLS_PER_TURN, SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
 from p2p.transport.client.signed_calls import CallRefusedError, CallTimeoutError
+from tests.unit.p2p.membership.voters.test_monitor import MonitoredNode
 from tests.unit.p2p.node.test_voter_reconciler import state_of
 
 LEASE_S = 30.0
@@ -171,3 +172,54 @@ def test_another_node_says_why_the_leader_does_not_hear_it():
     assert node.looked() == {}
     node.heartbeat.trouble = "b: no connection"
     assert node.looked() == {"a": "its heartbeats are not reaching the leader: b: no connection"}
+
+
+class PollingLeader(Node):
+    """Its voters respond with their `troubles`, and gossip shows them as healthy."""
+
+    def __init__(self):
+        super().__init__()
+        self.observed = {name: SimpleNamespace(is_alive=True, health="ok") for name in "bc"}
+        self.others.gossip.member_observations = lambda: self.observed
+        self.report = MonitoredNode().monitor.own_voter_report()
+        self.troubles = {}
+
+    async def request(self, node, *_, **__):
+        self.polled += node
+        return self.report.model_copy(update={"node": node, "trouble": self.troubles.get(node, "")}).model_dump_json()
+
+    def poll(self):
+        self.polled = ""
+        self.looked()
+        return self.polled
+
+
+def test_healthy_voters_are_polled_rarely_and_in_turn():
+    node = PollingLeader()
+    assert sorted(filter(None, (node.poll() for _ in range(2 * POLLS_PER_TURN)))) == ["b", "c"]
+
+
+@pytest.mark.parametrize(
+    ("is_alive", "health", "connected"), [(False, "ok", "bc"), (True, "failing", "bc"), (True, "ok", "b")]
+)
+def test_a_voter_that_may_have_a_problem_is_polled_at_once(is_alive, health, connected):
+    node = PollingLeader()
+    node.observed["c"] = SimpleNamespace(is_alive=is_alive, health=health)
+    node.engine.reached = tuple(connected)
+    assert node.poll() == "c"
+
+
+def test_while_one_voter_has_a_problem_all_are_polled():
+    node = PollingLeader()
+    node.others.problems = {"c": "slow disk"}
+    node.troubles = {"c": "disk full"}
+    assert [node.poll() for _ in range(POLLS_PER_TURN)] == ["cb"] * POLLS_PER_TURN
+    assert node.others.problems == {"c": "disk full"}
+
+
+def test_the_leader_names_a_worker_whose_heartbeats_show_a_wrong_clock():
+    node = PollingLeader()
+    node.judged("b", "c")
+    node.record_heartbeat("b", ahead_s=None)
+    node.record_heartbeat("d", ahead_s=-300.0)
+    assert node.looked() == {"d": SET_CLOCK}

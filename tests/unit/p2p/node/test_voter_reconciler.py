@@ -22,6 +22,7 @@ from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.voter_reconciler import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.scripted_parts import MemoryStore, on_virtual_time
 
 KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 
@@ -255,3 +256,43 @@ def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_a
 def test_what_is_removed_may_be_gone_already(tmp_path: Path):
     delete_raft_log(NodeFolder(tmp_path))
     delete_single_node_log(NodeFolder(tmp_path))
+
+
+@on_virtual_time
+async def test_a_voter_that_is_demoted_and_returns_starts_afresh(tmp_path):
+    first = Raft("abc")
+    second = Raft("abc")
+    second.standing = None  # its process is starting
+    link = Made()
+    seat = link.consensus = FakeSeat(state_of("abc"), first)
+    link.changed_addresses = dict
+    link.basics = SimpleNamespace(store=MemoryStore())
+    folder = NodeFolder(tmp_path)
+    local = SimpleNamespace(name="c", folder=folder, is_leader=False)
+    reconciler = VoterReconciler(local, link, Removed(removed=True, message="asking the others"))
+    await reconciler.reconcile()
+    assert seat.problem_hint == "asking the others"
+
+    first.standing = replace(first.standing, leader=None)
+    await reconciler.reconcile()
+    assert seat.problem_hint == ""
+
+    for leftover in (folder.group, folder.group.with_name("group.gone")):
+        (leftover / "old").mkdir(parents=True)
+    seat.engine = object()
+    await reconciler.reconcile()
+    assert list(folder.log.iterdir()) == []
+
+    seat.engine = second
+    await reconciler.reconcile()
+    assert len(first.told) == len(second.told) == 1
+
+
+def test_a_new_voter_waits_to_be_added_to_the_group(tmp_path):
+    assert looked(tmp_path, state_of("abd"), Raft("ab"), node="d", leads=False) == []
+
+
+def test_the_leadership_is_not_transferred_while_the_voters_are_changing(tmp_path):
+    engine = Raft("ab", "bc")
+    looked(tmp_path, state_of("abc"), engine, better="b")
+    assert engine.asked == ["+c"]

@@ -10,11 +10,14 @@ import pytest
 from managers.events.catalog import make_event_by_name
 from managers.events.event_router import EventRouter
 from managers.state.ports import BusyError
+from p2p.membership.liveness import event_broadcast
 from p2p.membership.liveness.event_broadcast import EVENTS_PER_NODE_MAX, EventBroadcaster
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
 from p2p.transport.client.signed_calls import UnreachableError
+from p2p.transport.server.rate_limiter import RateLimit
 from ringrift_core.errors import RulesError
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh, node_key
+from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time, run_services
 
 ENDLESS = 10.0**17  # seconds: no browser can show this date
 
@@ -128,3 +131,39 @@ def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
         assert [it for it in c.got if it.startswith("a/")] == ["a/1700000000000/1", "a/1700000000000/2"]
 
     run(test)
+
+
+@on_virtual_time
+async def test_an_event_is_forwarded_to_all_but_its_sender_with_one_retry():
+    attempts = []
+
+    async def request(peer, *_, **__):
+        attempts.append((peer, elapsed_s()))
+        if peer == "down":
+            raise UnreachableError(peer, "no connection")
+
+    node = Receiver()
+    gossip = SimpleNamespace(connected_peers=lambda: ("a", "b", "down"))
+    calls = SimpleNamespace(request=request)
+    broadcaster = EventBroadcaster(node.router, calls, gossip, node.mesh, node.seal("c"), lambda: WALL)
+    async with run_services(broadcaster):
+        await broadcaster.handle_remote_event("a", node.event("a"))
+        await asyncio.sleep(60)
+    assert attempts == [("b", 0), ("down", 0), ("down", event_broadcast.RETRY_S)]
+
+
+@on_virtual_time
+async def test_events_and_lookups_are_limited_per_node(monkeypatch):
+    monkeypatch.setattr(event_broadcast, "NODE_RATE", RateLimit(burst=3, per_s=1))
+    monkeypatch.setattr(event_broadcast, "LOOKUP_NODE_RATE", RateLimit(burst=1, per_s=1))
+    monkeypatch.setattr(event_broadcast, "EVENTS_PER_NODE_MAX", 1)
+    node = Receiver()
+    for number in range(3):
+        await node.spread.handle_remote_event("b", node.event("b", number))
+    with pytest.raises(BusyError, match="b is publishing too many"):
+        await node.spread.handle_remote_event("b", node.event("b", 3))
+    assert node.got == ["b/1700000000000/2"]
+
+    for error, text in ((RulesError, "has no record"), (BusyError, "b is forwarding too many")):
+        with pytest.raises(error, match=text):
+            await node.spread.handle_remote_event("b", unsigned(node.event("a")))
