@@ -4,8 +4,12 @@ import math
 
 import pytest
 
+from managers.cluster.gpu_efficiency import UsefulGpuWork, classify_gpu_time
+from managers.cluster.hardware_reports import MachineCondition, MachineReport, NodeGpus
+from managers.cluster.heartbeat_table import ReportedRunningJob
 from managers.state.commands import RemoveMember
 from p2p.auth.access_tokens import make_view_token
+from tests.support.builders.cluster_state import GAME, training
 from tests.support.builders.rented_fleet import MeteredFleet
 
 
@@ -126,3 +130,44 @@ def test_nothing_needs_attention_once_all_machines_are_returned():
     fleet.cluster.do(RemoveMember(node=fleet.nodes[0]))
     assert not any(efficiency.needs_attention for efficiency in fleet.run(31))
     assert fleet.estimator.efficiency is None
+
+
+def classify(fleet, **report_changes):
+    (node,) = fleet.nodes
+    state = fleet.cluster.state
+    report = fleet.reports[node].model_copy(update=report_changes)
+    return dict(classify_gpu_time(state.members[node], state.jobs.on(node), report))
+
+
+@pytest.mark.parametrize("fault", [{"trouble": "lost"}, {"jobs": ()}])
+def test_jobs_share_the_working_gpus_by_their_cores(fault):
+    fleet = MeteredFleet(1).start_all()
+    report = fleet.reports[fleet.nodes[0]]
+    run = fleet.cluster.enqueue(training(), cores=3)
+    jobs = (*report.jobs, ReportedRunningJob(job=run, fence=fleet.cluster.start_job(run, fleet.nodes[0])))
+    (gpu,) = report.gpus.devices
+
+    shares = classify(fleet, jobs=jobs, gpus=NodeGpus(devices=(gpu, gpu.model_copy(update=fault))))
+    assert shares == {"gpu_unused": 0.5, UsefulGpuWork(GAME, 2.0): 0.125, UsefulGpuWork(None): 0.375}
+    assert classify(fleet, session=1) == {"starting": 1}
+    assert classify(fleet, jobs=()) == {"idle": 1}
+
+
+@pytest.mark.parametrize(("gpus", "problem", "unused"), [(0, "heat", 0), (0, "gpu", 1), (1, "heat", 1)])
+def test_a_machine_that_lists_no_gpu_is_wasted_only_if_it_should_have_one(gpus, problem, unused):
+    fleet = MeteredFleet(1).start_all(gpus=gpus)
+    machine = MachineReport(lacks=(MachineCondition(kind=problem, text=""),))
+    assert classify(fleet, gpus=NodeGpus(), machine=machine)["gpu_unused"] == unused
+
+
+def test_each_stage_loses_a_share_of_what_the_one_before_has_left():
+    fleet = MeteredFleet(2).start_all(gpus=2)
+    fleet.counted_share = 0.5
+    fleet.passes = 0.5
+    fleet.run(15)
+    fleet.withdrawn = {fleet.nodes[0]}
+    efficiency = fleet.run(0.25)[-1]
+    assert (efficiency.period_s, efficiency.gpu_hours) == (900, 1)
+    assert efficiency.wasted["retracted"] == pytest.approx(0.5)
+    assert 0.05 < efficiency.wasted["uncounted"] < 0.25
+    assert efficiency.share == pytest.approx(efficiency.wasted["training_behind"], abs=0.02)

@@ -9,11 +9,12 @@ from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport, ReportedRunningJob
 from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_summary
 from managers.jobs.progress_summary import JobProgress, build_job_progress
-from managers.state.commands import ExpireLeases, Join, TakeRole
+from managers.state.commands import Drain, ExpireLeases, Join, RemoveMember, TakeRole
 from managers.state.records.members import LEADER
 from p2p.membership.liveness.heartbeat_sender import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay
 from tests.unit.managers.cluster.test_contacts import FakeGossip
+from tests.unit.managers.cluster.test_heartbeat_table import report
 from tests.unit.managers.test_pipeline import FakeLeadership, pipeline_of
 
 
@@ -150,3 +151,46 @@ def test_a_node_that_has_just_resumed_takes_nobody_for_silent(tmp_path: Path):
     node = pipeline_of(cluster, tmp_path).node
     node.membership.update(cluster.state, time.monotonic() - 300)
     assert node.silent_nodes == node.unfit_nodes == {}
+
+
+def test_only_own_nodes_can_accuse_and_only_guests_can_be_accused(tmp_path):
+    cluster = led_by("a")
+    cheater, honest = "guest.00000001", "guest.00000002"
+    cluster.join(cheater)
+    cluster.join(honest)
+    membership = pipeline_of(cluster, tmp_path).node.membership
+    membership._leadership = FakeLeadership()
+    membership.record_heartbeat("b", report().model_copy(update={"accused": {cheater: "x", "c": "x"}}), 1.0)
+    membership.record_heartbeat(cheater, report().model_copy(update={"accused": {honest: "x"}}), 1.0)
+    assert membership.decide_lease_revocations(cluster.state, 1.0).commands == (Drain(node=cheater),)
+
+
+def test_the_summary_names_unfit_members_with_their_reasons_and_is_reused_for_a_moment(tmp_path):
+    cluster = led_by("a")
+    node = pipeline_of(cluster, tmp_path).node
+    node.jobs.pause_reason = "paused"
+    membership = node.membership
+    membership._leadership = FakeLeadership()
+    membership.record_heartbeat("b", report(unfit="full").model_copy(update={"unfit_reason": "DiskPressure"}), 10.0)
+    for outdated in ("c", "stranger"):
+        membership.schemas.record(cluster.state, outdated, 1, 10.0)
+    summary = membership.leader_summary(cluster.state, 10.0)
+    assert (set(summary.unfit), summary.unfit_reasons) == ({"a", "b", "c"}, {"b": "DiskPressure"})
+    assert membership.nodes_snapshot(cluster.state, 10.0).unfit_reasons == summary.unfit_reasons
+
+    cluster.do(RemoveMember(node="b"))
+    membership.update(cluster.state, 10.0)
+    assert not membership.reports
+    assert membership.leader_summary(cluster.state, 10.5) is summary
+    assert set(membership.leader_summary(cluster.state, 20.0).unfit) == {"a", "c"}
+
+
+def test_a_newer_session_is_gone_only_if_the_leader_finds_it_silent(tmp_path):
+    cluster = led_by("b")
+    cluster.join("a", session=2)
+    member = cluster.state.members["a"]
+    membership = pipeline_of(cluster, tmp_path).node.membership
+    assert not membership.is_newer_session_gone(member, 1)
+    membership.record_leader_response(cluster.state, "b", LeaderSummary(silent_s={"a": 99.0}), 1.0)
+    assert membership.is_newer_session_gone(member, 1)
+    assert not membership.is_newer_session_gone(member, 2)

@@ -3,7 +3,13 @@
 import pytest
 
 from managers.jobs import memory_budget as under_test
-from managers.jobs.memory_budget import GIB, PLANNED_SHARE, job_memory_budget
+from managers.jobs.memory_budget import (
+    GIB,
+    GPU_SELFPLAY_BYTES,
+    PLANNED_SHARE,
+    job_memory_budget,
+    selfplay_processes_max,
+)
 from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.system.resources import UsableMemory
 from tests.support.builders.cluster_state import GAME
@@ -38,3 +44,18 @@ def test_through_slurm_the_memory_of_this_machine_does_not_matter(monkeypatch):
     monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(GIB, GIB))
     share = job_memory_budget("selfplay", 2, build_settings(GAME, execution_backend="slurm"))
     assert share.planned_bytes == PLANNED_SHARE * 2 * SLURM_CORE_BYTES
+
+
+@pytest.mark.parametrize(("slots", "planned_bytes"), [("auto", GPU_SELFPLAY_BYTES), (4, PLANNED_SHARE * GIB / 2)])
+def test_selfplay_on_a_gpu_plans_for_full_batches_if_the_node_limits_its_processes(monkeypatch, slots, planned_bytes):
+    monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(8 * GIB, 4 * GIB))
+    monkeypatch.setattr(under_test, "usable_cores", lambda: 8)
+    settings = build_settings(node={"cores": 16}, jobs={"gpu_slots_per_device": slots})
+    assert job_memory_budget("selfplay", 1, settings, on_gpu=True).planned_bytes == planned_bytes
+
+
+def test_further_gpus_leave_less_host_memory_for_selfplay_but_each_gets_a_process():
+    assert (
+        selfplay_processes_max(64 * GIB, 4) < selfplay_processes_max(64 * GIB, 2) < selfplay_processes_max(64 * GIB, 1)
+    )
+    assert selfplay_processes_max(GIB, 4) == 4

@@ -5,8 +5,8 @@ import math
 import pytest
 from pydantic import ValidationError
 
-from managers.jobs.progress_estimator import FINISH_S, ProgressEstimator
-from managers.jobs.progress_summary import ProgressMetrics, build_job_progress
+from managers.jobs.progress_estimator import FASTER, FINISH_S, SLOWER, WINDOW_S, ProgressEstimator
+from managers.jobs.progress_summary import ProgressMetrics, build_job_progress, format_progress
 from managers.state.records.tasks import CanaryTask, GauntletOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.support.builders.cluster_state import GAME, digest
 
@@ -91,3 +91,81 @@ def test_games_against_a_search_are_expected_to_take_longer():
     reports = ((10.0 * number, row(role, 50, 4.0)) for number, role in enumerate(roles, start=1))
     left_s = gauges(GAUNTLET, *reports)[-1].run.likely_s - 30
     assert 20 <= left_s <= 50, "50 games against the search without a net take two to five times as long"
+
+
+@pytest.mark.parametrize(
+    ("llr", "games_left"),
+    [
+        (1.0, (64, 200, 300)),
+        (-1.5, (64, 100, 300)),
+        (2.9, (64, 64, 300)),
+        (0.1, (64, 300, 300)),
+        (0, (64, 300, 300)),
+        (3.0, (0, 0, 0)),
+    ],
+)
+def test_the_last_matchup_ends_when_its_evidence_would_reach_a_bound(llr, games_left):
+    """After 40 s of compiling, a game against the champion takes 4 s, and one against a baseline 2 s."""
+    metrics = gauges(
+        GAUNTLET.model_copy(update={"champion": digest(2)}),
+        (40, {"event": "compiling"}),
+        (240, {"event": "qualified", "games": 50}),
+        (340, row("random", 50, 4.0)),
+        (440, row("heuristic", 50, 4.0)),
+        (840, row("champion", 100, llr)),
+    )[-1]
+    least, likely, most = games_left
+    left_s = [end_s - 840 for end_s in (metrics.run.low_s, metrics.run.likely_s, metrics.run.high_s)]
+    assert left_s == pytest.approx([FASTER * 4 * least, 4 * likely, SLOWER * 4 * most])
+    assert metrics.share == pytest.approx(200 / (200 + likely), abs=0.011)
+    assert metrics.per_s == 250 / 800
+
+
+def test_a_resumed_gauntlet_forecasts_from_the_speed_of_its_new_games():
+    task = GAUNTLET.model_copy(update={"champion": digest(2)})
+    replayed = [(1, {"event": "resumed", "games": 100}), (9, row("random", 50, 4.0)), (10, row("heuristic", 50, 4.0))]
+    assert gauges(task, *replayed, (110, row("champion", 100, 1.5)))[-1].run.likely_s == 210
+
+
+def test_limited_selfplay_forecasts_its_end_from_its_recent_speed():
+    task = SELFPLAY.model_copy(update={"games": 1000})
+    reports = (
+        (10, {"games": 0}),
+        (20, {"games": 500}),
+        (30, {"games": 590}),
+        (20 + WINDOW_S, {"games": 500 + 2 * WINDOW_S}),
+    )
+    metrics = gauges(task, *reports)[-1]
+    assert (metrics.per_s, metrics.run.likely_s) == (2, 270)
+    assert gauges(task, *reports[:3])[-1].per_s == 29.5
+    assert gauges(task, (1, {"games": 5}), (9, {"games": 5}))[-1].per_s is None
+    assert gauges(task, (1, {"games": 5}), (1, {"games": 6}))[-1].per_s is None
+
+
+def test_a_canary_takes_equally_long_for_each_opponent():
+    (metrics,) = gauges(CANARY, (30, {"met": 1, "opponents": 4}))
+    assert (metrics.share, metrics.run.likely_s) == (0.25, 120)
+
+
+@pytest.mark.parametrize(
+    ("kind", "report", "text"),
+    [
+        ("selfplay", {"games": True}, ""),
+        ("selfplay", {"games": 3, "paused": True}, "3 games; paused while its GPU is training"),
+        ("training", {"step": 3, "steps": 9, "total": 1.5}, "step 3 of 9, loss 1.500"),
+        ("training", {"step": 3}, ""),
+        ("training", {"steps": 9}, ""),
+        ("helper", {"step": 3}, "step 3"),
+        ("canary", {"met": 1, "opponents": 2}, "1 of 2 opponents played"),
+        ("canary", {"met": 1, "device": "cpu"}, "playing"),
+        ("canary", {"opponents": 2}, ""),
+        (
+            "gauntlet",
+            row("random", 10, 0) | {"parts": 2},
+            "won 5 of 10 games against random (up to 400 are played); 2 parts played by other nodes",
+        ),
+        *(("gauntlet", row("random", 10, 0) | {missing: None}, "") for missing in ("games", "wins", "cap", "opponent")),
+    ],
+)
+def test_a_progress_text_needs_all_its_figures(kind, report, text):
+    assert format_progress(kind, report) == text

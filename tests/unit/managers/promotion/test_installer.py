@@ -1,5 +1,6 @@
 """The canonical files follow the champions; what a person put there is reported and left alone for a while."""
 
+import asyncio
 import json
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from tests.support.builders.cluster_state import GAME, START
 from tests.support.system.full_disk import full_disk_at
 from tests.support.system.io_errors import unreadable
 from tests.unit.managers.stored_gauntlets import GauntletState
+from tests.unit.managers.threadless_loop import loop_time, threadless
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 KEY = ConfigKey.parse(GAME)
@@ -223,3 +225,26 @@ def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_pat
     (tmp_path / "staging").unlink()
     installer.install_champions(world.state, START)
     assert file_sha256(tmp_path / "staging" / canonical(installer).name) == nets[0].sha256
+
+
+@threadless
+async def test_the_wait_for_an_installation_ends_with_it_or_at_the_deadline(tmp_path):
+    installer = installer_of(tmp_path, [])
+    asyncio.get_running_loop().call_later(3, installer.installed.update, {GAME: "a" * 64})
+    assert await installer.wait_installed(GAME, "a" * 64, timeout_s=2) is None
+    assert await installer.wait_installed(GAME, "a" * 64, timeout_s=9) == str(canonical(installer))
+    assert loop_time() == pytest.approx(3, abs=0.2)
+
+
+def test_a_missing_file_is_not_reported_as_installed_and_each_loss_has_its_own_delay(installer, world, nets):
+    installer.install_champions(world.state, START)
+    for lost_at in (START, START + REINSTALL_AFTER_S):
+        canonical(installer).unlink()
+        installer.verify_installed(world.state, lost_at)
+        assert installer.installed == {}
+        installer.verify_installed(world.state, lost_at + REINSTALL_AFTER_S)
+        assert installer.installed == {GAME: nets[0].sha256}
+
+    canonical(installer).unlink()
+    world.force_promote("f" * 64)
+    assert installer.verify_installed(world.state, START) == (), "a former champion is not reinstalled"

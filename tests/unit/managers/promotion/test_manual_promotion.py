@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
+from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.records import PromotionRequest, PromotionResult, PromotionTicket, TicketStatus
@@ -33,14 +34,16 @@ from managers.state.records.tasks import GauntletOptions
 from managers.state.state_machine import StateMachine
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.settings_sections import PromotionSettings
-from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.checkpoint_import import AdmittedNet
-from tests.support.builders.cluster_state import GAME, NETS, START, StateBuilder
+from tests.support.builders.cluster_state import GAME, NETS, START, StateBuilder, add_net_command
 from tests.support.builders.settings import build_settings
 from tests.support.system.waiting import DEADLINE_S
+from tests.unit.managers.jobs.test_job_manager import State
 from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire
+from tests.unit.managers.threadless_loop import loop_time, threadless
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)
@@ -528,3 +531,75 @@ def test_of_submitted_nets_only_adapted_champions_get_a_shorter_gauntlet_on_scar
     net = asyncio.run(desk.intake.register(B, key)).model_copy(update={"parent": parent})
     command = desk.promotion._build_command(PromotionRequest.from_key(key, B), net)
     assert command.form.games_max == games_max
+
+
+def start_desk(cluster, **promotion):
+    """A desk over a built state, which runs until the test's loop closes."""
+    desk = Desk(build_settings(promotion=promotion), State(cluster))
+    desk.task = asyncio.create_task(desk.promotion.run(lambda: None))
+    return desk
+
+
+@pytest.mark.parametrize(
+    ("rating", "is_late", "progress"),
+    [
+        ("queued", False, "working"),
+        ("queued", True, "done"),
+        ("running", True, "working"),
+        ("failed", False, "done"),
+        ("halted", False, "done"),
+    ],
+)
+def test_a_promotion_waits_for_its_rating_only_while_that_can_be_expected(rating, is_late, progress):
+    cluster = StateBuilder()
+    cluster.add_champion(A)
+    desk = Desk(Settings(), cluster, now=START + 1e5 * is_late)
+    (job,) = cluster.apply_decision(RatingScheduler(desk.settings).decide(cluster.state, START, {A}))
+    if rating == "running":
+        cluster.start_job(job.id)
+    elif rating == "failed":
+        cluster.fail_job(job.id)
+    elif rating == "halted":
+        cluster.do(HaltAll(by="ada", reason=""))
+    assert desk.promotion.find_ticket(ticket_number(A)).progress == progress
+
+
+@pytest.mark.parametrize(("games", "is_outdated", "gauntlets"), [(None, False, 0), (60, False, 1), (None, True, 1)])
+@threadless
+async def test_a_refused_net_that_has_passed_plays_again_only_on_request_or_if_its_result_is_outdated(
+    games, is_outdated, gauntlets
+):
+    cluster = GauntletState()
+    result = cluster.examined(A)
+    desk = start_desk(cluster)
+    desk.controller.refused[result] = "unreadable"
+    desk.controller.outdated = {result} if is_outdated else set()
+    assert desk.promotion.find_ticket(ticket_number(A)).result.failure_reason == "unreadable"
+
+    ticket = await desk.promotion.submit(request(A, gauntlet_games=games))
+    assert (ticket.progress, len(cluster.state.jobs.active), loop_time()) == ("working", gauntlets, 0)
+
+
+@threadless
+async def test_a_known_net_is_validated_again_only_if_it_would_skip_its_gauntlet():
+    cluster = StateBuilder()
+    cluster.do(add_net_command(A))
+    skipping = start_desk(cluster, skip_gauntlet=True)
+    skipping.intake.broken = A
+    assert skipping.promotion.find_ticket(ticket_number(A)) is None
+    with pytest.raises(RingriftError, match="overflow"):
+        await skipping.evaluate(A)
+
+    desk = start_desk(cluster)
+    desk.intake.broken = A
+    assert (await desk.promotion.submit(request(A))).progress == "working"
+    desk.intake.broken = B
+    assert (await desk.promotion.force(B, *WHERE, "just validated")).promoted
+    assert "already champion" in (await desk.promotion.force(B, *WHERE, "again")).failure_reason
+
+
+@threadless
+async def test_the_bundled_net_is_added_and_promoted_without_a_gauntlet():
+    desk = start_desk(StateBuilder())
+    await desk.promotion.promote_bundled_net(desk.learner, await desk.intake.register(A, None))
+    assert (desk.learner.champion, desk.learner.current_reign.kind) == (A, "bundled")

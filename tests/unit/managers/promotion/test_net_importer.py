@@ -4,12 +4,16 @@ import asyncio
 import sys
 from dataclasses import replace
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 import torch
 
 from managers.machine.node_folder import NodeFolder
+from managers.promotion import net_importer
 from managers.promotion.net_importer import NetImporter, resolve_model_path
+from managers.state.commands import LabelNet
+from managers.state.schema import NotFinalizedError
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -17,7 +21,8 @@ from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import AdmittedNet, admit_net, register_verified_net, to_admitted_net
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.builders.cluster_state import KEY, START
+from tests.support.builders.cluster_state import GAME, KEY, START, A, B, StateBuilder
+from tests.unit.managers.threadless_loop import threadless
 from tests.unit.nn.formats.test_saved_formats import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
 
@@ -218,3 +223,119 @@ def test_a_recheck_finds_the_overflow_of_a_net_that_was_registered_unchecked(fol
     net = register_verified_net(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
     with pytest.raises(StorageError, match="outputs overflow"):
         asyncio.run(NetImporter(folder, lambda: START).revalidate(net.sha256, KEY))
+
+
+class FakeReader:
+    """Other nodes and the child process; every file that is read becomes the net A."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.holders = []
+        self.reads = []
+        self.exit_code = 0
+        folder.net(A).parent.mkdir()
+
+    async def fetch_net(self, _game, sha256, holder):
+        self.holders.append(holder)
+        self.folder.net(sha256).touch()
+
+    def run(self, command, _timeout_s, **_options):
+        if self.exit_code is None:
+            raise TimeoutError
+        _models, path, key, _now, *flags = command
+        self.reads.append((Path(path).stem, key, *flags))
+        self.folder.net(A).touch()
+        net = AdmittedNet(
+            sha256=A, size_bytes=1, arch="nano", version=1, parent=None, evaluations=0, samples_total=0, rules_digest=B
+        )
+        return CompletedProcess(command, self.exit_code, net.model_dump_json(), "")
+
+    def importer(self, **options):
+        return NetImporter(self.folder, lambda: START, (), self, **options)
+
+
+@pytest.fixture
+def reader(folder, monkeypatch):
+    reader = FakeReader(folder)
+    monkeypatch.setattr(net_importer, "run_child", reader.run)
+    monkeypatch.setattr(net_importer, "needs_conversion", lambda path: path.stat().st_size > 0)
+    monkeypatch.setattr(net_importer, "register_verified_net", lambda *_args, **_options: None)
+    return reader
+
+
+@threadless
+async def test_a_missing_net_is_fetched_from_the_node_that_recently_offered_it(reader, monkeypatch):
+    monkeypatch.setattr(net_importer, "HOLDERS_MAX", 1)
+    importer = reader.importer()
+    for name, node in ((A, "forgotten"), (B, "b"), (B, None), ("file", "c")):
+        importer.remember_source_node(f"versions/{name}.pth", node)
+
+    await importer.register(f"versions/{A}.pth", KEY)
+    await importer.adapt_to_game(B, KEY, OTHER)
+    await importer.revalidate(A, KEY)
+    assert reader.holders == [None, "b"]
+    assert reader.reads == [(A, GAME), (B, "hex8_3p", net_importer.ADAPT), (A, GAME, net_importer.RECHECK)]
+
+
+@threadless
+async def test_a_file_is_converted_again_only_if_its_conversion_is_gone_or_forgotten(reader, folder, monkeypatch):
+    monkeypatch.setattr(net_importer, "CONVERSIONS_MAX", 1)
+    importer = reader.importer()
+    for name in "xxyx":
+        (folder.models / name).write_text(name)
+        assert await importer.locate_and_convert(name) == (folder.net(A), A)
+    folder.net(A).unlink()
+    await importer.locate_and_convert("x")
+    assert reader.reads == [(name, "") for name in "xyxx"]
+
+
+@pytest.mark.parametrize(("exit_code", "message"), [(-9, "exited with code -9"), (None, "took more than")])
+@threadless
+async def test_a_conversion_that_dies_or_times_out_is_refused(reader, folder, exit_code, message):
+    reader.exit_code = exit_code
+    (folder.models / "x").write_text("x")
+    with pytest.raises(RulesError, match=message):
+        await reader.importer().locate_and_convert("x")
+
+
+@threadless
+async def test_a_name_means_a_net_of_the_cluster_unless_a_file_has_it(reader, folder):
+    cluster = StateBuilder()
+    cluster.force_promote(B)
+    cluster.do(LabelNet(game=GAME, sha256=B, name="best"))
+    importer = reader.importer(get_state=lambda: cluster.state)
+    assert await importer.locate_and_convert("best") == (folder.net(B), B)
+    (folder.models / "best").touch()
+    assert (await importer.locate("best"))[0] == folder.models / "best"
+
+
+@pytest.mark.parametrize(("version", "size"), [(2, "nano"), (1, "4x48")])
+@threadless
+async def test_a_net_that_old_members_cannot_read_needs_a_finalized_upgrade(reader, folder, monkeypatch, version, size):
+    monkeypatch.setattr(net_importer, "read_net_version", lambda _path: version)
+    monkeypatch.setattr(net_importer, "read_net_size", lambda _path: size)
+    folder.net(B).touch()
+    with pytest.raises(NotFinalizedError):
+        await reader.importer(get_state=lambda: StateBuilder(schema=1).state).register_upload(folder.net(B), KEY)
+    await reader.importer(get_state=lambda: StateBuilder(schema=2).state).register_upload(folder.net(B), KEY)
+
+
+@threadless
+async def test_damaged_bundled_nets_huge_files_and_wrapped_downloads_are_refused(reader, folder, monkeypatch):
+    folder.incoming_nets.mkdir()
+    download = folder.incoming_nets / "x"
+    download.write_text("wrapped")
+    with pytest.raises(StorageError, match="reinstall"):
+        await reader.importer().register_bundled(KEY)
+    with pytest.raises(StorageError, match="only standard checkpoints"):
+        await reader.importer().register(str(download), KEY)
+    monkeypatch.setattr(net_importer, "SIZE_MAX", 1)
+    with pytest.raises(RulesError, match="exceeds the limit"):
+        resolve_model_path(folder, str(download))
+
+
+@pytest.mark.parametrize(
+    ("name", "schema", "chosen"), [("expert", 1, "expert-v2"), ("expert", 2, "expert"), ("expert-v1", 1, "expert-v1")]
+)
+def test_an_unfinalized_cluster_uses_the_last_expert_that_all_members_can_read(name, schema, chosen):
+    assert net_importer.choose_readable_expert(name, schema) == chosen

@@ -1,6 +1,7 @@
 """Chunks that are repeated, missing or abandoned; tests/browser/test_nets.py uploads real nets."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,7 @@ from ringrift_core.storage import write_atomic
 from tests.support.nodes.process_cluster import is_converged
 from tests.support.virtual.cluster import virtual_cluster
 from tests.support.virtual.machines import FREE_BYTES
+from tests.unit.managers.threadless_loop import threadless
 
 
 def open_store(path, clock=float):
@@ -81,3 +83,45 @@ def test_a_net_that_the_node_has_needs_no_transfer_unless_its_file_is_damaged(tm
         assert count_received_bytes() == 1000
         write_atomic(folder.net(sha256), b"damaged")
         assert count_received_bytes() == 0
+
+
+class ContentAsDigestImporter:
+    async def register_upload(self, path, _key):
+        if path.read_text() == "bad":
+            raise StorageError(f"{path}: not a net")
+        return SimpleNamespace(sha256=path.read_text())
+
+
+@pytest.fixture
+def store(tmp_path, monkeypatch):
+    monkeypatch.setattr("shutil.disk_usage", lambda _path: SimpleNamespace(free=10))
+    return UploadStore(NodeFolder(tmp_path), ContentAsDigestImporter(), float)
+
+
+@threadless
+async def test_an_upload_reserves_twice_its_size_until_it_is_registered(store):
+    first = await store.start_upload("a.pth", 3, 0)
+    with pytest.raises(StorageError, match="too full"):
+        await store.start_upload("b.pth", 3, 0)
+    await store.write_chunk(first, 0, b"net")
+    await store.register_completed(first)
+    assert first.net == "net"
+
+    second = await store.start_upload("b.pth", 3, 0)
+    await store.write_chunk(second, 0, b"bad")
+    with pytest.raises(RulesError, match=r"^b\.pth: not a net"):
+        await store.register_completed(second)
+
+
+@threadless
+async def test_a_discarded_upload_is_gone_and_downloads_beside_it_stay(store):
+    upload = await store.start_upload("a.pth", 3, 0)
+    await store.write_chunk(upload, 0, b"n")
+    download = upload.path.with_name("download.pth")
+    download.touch()
+    await store.discard(upload)
+    assert store.get_and_extend_expiry(upload.id) is None
+    with pytest.raises(StorageError, match="cannot store the upload"):
+        await store.write_chunk(upload, 1, b"e")
+    await store.delete_abandoned()
+    assert download.exists()

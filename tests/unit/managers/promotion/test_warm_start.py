@@ -9,18 +9,20 @@ import pytest
 
 from managers.deciders.learning.starting_net import build_bundled_promotion
 from managers.machine.node_folder import NodeFolder
-from managers.promotion.net_importer import NetImporter, model_path_for_digest
-from managers.promotion.warm_start import WarmStarter
+from managers.promotion.net_importer import READ_S, NetImporter, model_path_for_digest
+from managers.promotion.warm_start import POLL_S, WarmStarter
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, HaltAll, QueueGauntlet
 from managers.state.ports import BusyError
+from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from tests.support.builders.cluster_state import GATE, START, StateBuilder
+from tests.support.builders.cluster_state import GATE, START, A, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.learning.test_related_nets import add_rated_champion, crowned, with_outpaced_game
+from tests.unit.managers.threadless_loop import threadless
 
 HEX, MORE = "hex8_2p", "hex8_3p"
 
@@ -134,3 +136,54 @@ def test_a_champion_of_as_many_players_does_not_wait_for_the_first_gauntlet(tmp_
     cluster.do(AddNet(game=game, sha256="b" * 64, size_bytes=1, version=1, parent=None))
     cluster.do(build_bundled_promotion(cluster.state.learner(game), "b" * 64))
     assert len(looked(cluster, NodeFolder(tmp_path), HEX, game)) == attempts
+
+
+class FakeNets:
+    """An importer and a promotion desk that list what is promoted or submitted."""
+
+    def __init__(self, *, is_damaged=False):
+        self.is_damaged = is_damaged
+        self.requests = []
+
+    async def register_bundled(self, _key):
+        if self.is_damaged:
+            raise StorageError("damaged")
+        return SimpleNamespace(sha256=A)
+
+    async def adapt_to_game(self, _sha256, _made_for, key):
+        return await self.register_bundled(key)
+
+    async def promote_bundled_net(self, learner, _net):
+        self.requests.append(("bundled", learner.game))
+
+    async def submit(self, request):
+        self.requests.append(("adapted", str(request.config_key)))
+
+
+async def poll_twice(nets, schema=3, **sections):
+    cluster = StateBuilder("a", schema=schema)
+    crowned(cluster, HEX, A)
+    settings = LiveSettings(build_settings(HEX, MORE, **sections))
+    service = WarmStarter(settings, nets, nets, cluster, SimpleNamespace(is_leader=True)).service
+    assert service.progress_s > READ_S + POLL_S
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(service.run(lambda: None), 1.5 * POLL_S)
+
+
+@pytest.mark.parametrize(
+    ("selfplay", "requests"),
+    [({}, [("adapted", MORE)]), ({"bootstrap": "none"}, []), ({"bootstrap": "expert"}, [("bundled", MORE)] * 2)],
+)
+@threadless
+async def test_the_bootstrap_setting_chooses_the_first_net(selfplay, requests, caplog):
+    nets = FakeNets()
+    await poll_twice(nets, selfplay=selfplay)
+    assert nets.requests == requests
+    assert "WARNING" not in caplog.text
+
+
+@pytest.mark.parametrize(("schema", "warning"), [(2, "finaliz"), (3, f"{MORE} cannot start from the bundled net")])
+@threadless
+async def test_an_unusable_bundled_net_is_logged_once(schema, warning, caplog):
+    await poll_twice(FakeNets(is_damaged=True), schema, selfplay={"bootstrap": "expert"})
+    assert sum(warning in message for message in caplog.messages) == 1

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from managers.runtime.condition import ConditionRegistry, ConditionType
 from managers.runtime.duties import DutyRegistry, DutySpec
 
@@ -82,3 +84,32 @@ def test_stored_success_counts_once():
     assert not monitor.run(59)
     monitor.duty.record_success(at=5.0)
     assert monitor.run(1)
+
+
+@pytest.mark.parametrize(("error", "text"), [(OSError("disk full"), "disk full"), (TimeoutError(), "TimeoutError")])
+def test_a_tracked_attempt_succeeds_unless_it_raises_or_records_a_failure(error, text):
+    duty = Monitor().duty
+    with pytest.raises(type(error)), duty.track_attempt():
+        raise error
+    assert duty.status.last_error == text
+    with duty.track_attempt():
+        duty.record_failure("refused")
+    assert duty.status.last_success_at is None
+    with duty.track_attempt():
+        pass
+    assert (duty.status.state, duty.status.last_success_at, duty.status.last_error) == ("ok", 1000, "")
+
+
+@pytest.mark.parametrize(("seconds", "text"), [(150, "2 minutes"), (7199, "119 minutes"), (7200, "2 hours")])
+def test_a_failure_is_forgotten_once_no_work_is_pending(seconds, text):
+    monitor = Monitor()
+    monitor.duty.record_failure("disk full", "Free some space.")
+    monitor.is_pending = False
+    monitor.run(1)
+    monitor.is_pending = True
+    monitor.duty.advance_time(seconds)
+    condition = monitor.duty.build_condition("a")
+    assert (condition.node, condition.summary) == (
+        "a",
+        f"The backup has made no progress for {text}. Connect the drive.",
+    )
