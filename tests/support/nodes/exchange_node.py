@@ -4,7 +4,6 @@ import asyncio
 import hashlib
 import shutil
 from collections import defaultdict
-from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -42,12 +41,11 @@ from ringrift_core.selfplay.shard_manifest import (
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
-from tests.support.system.virtual_time import VirtualLoop
+from tests.support.system.threadless_loop import HUNG_S, InlineExecutor, ThreadlessLoop
 
 RENTED, RENTED_2, RENTED_3 = "guest.10000001", "guest.10000002", "guest.10000003"  # audited afterwards
 INVITED, INVITED_2 = "guest.00000001", "guest.00000002"  # verified before their games are stored
 SHARD_BYTES = 100
-HUNG_S = 100_000.0
 
 
 def sha256(content):
@@ -194,22 +192,6 @@ class ScriptedCalls:
                 yield chunk
 
         yield stream()
-
-
-class InlineExecutor(ThreadPoolExecutor):
-    def submit(self, work, /, *arguments, **options):
-        future = Future()
-        future.set_result(work(*arguments, **options))
-        return future
-
-
-class ThreadlessLoop(VirtualLoop):
-    """Does the work of threads at once, so that it takes no virtual time."""
-
-    def run_in_executor(self, _executor, work, *arguments):
-        future = self.create_future()
-        future.set_result(work(*arguments))
-        return future
 
 
 class ExchangeNode:

@@ -9,7 +9,8 @@ import pytest
 from managers.log.base import ConsensusBase
 from p2p.consensus import engine_switch as switch_module
 from p2p.consensus.engine_switch import ConsensusSwitch
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import PreconditionError, StorageError
+from tests.support.system.threadless_loop import run_threadless
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -244,5 +245,41 @@ def test_a_state_that_takes_the_place_of_another_is_told_with_what_was_shown_bef
         empty._replace_state((b"x",), 9)
         assert jumps[2:] == [(5, later.state, (b"x",))]
         assert len(told) == 1
+
+    run(story)
+
+
+@pytest.mark.parametrize("kind", ["on_applied", "on_record", "on_snapshot"])
+def test_listeners_are_bounded(kind):
+    add_listener = getattr(ConsensusSwitch(Fake()), kind)
+    for _ in range(switch_module.LISTENERS_MAX):
+        add_listener(print)
+    with pytest.raises(PreconditionError):
+        add_listener(print)
+
+
+def test_records_that_an_engine_applies_while_it_stops_reach_the_next_one():
+    class Draining(Fake):
+        async def __aexit__(self, *error):
+            self.take(b"last")
+            await super().__aexit__(*error)
+
+    async def main():
+        async with ConsensusSwitch(Draining()) as switch:
+            await switch.switch_engine(Fake, nothing)
+            assert switch.engine.state == (b"last",)
+            assert await switch.changed(1, 2.5) == 1
+            assert asyncio.get_running_loop().time() == 2.5
+        assert switch.leader_term is None
+
+    run_threadless(main())
+
+
+def test_a_hint_is_shown_only_with_a_problem():
+    async def story(switch, engine, _told):
+        switch.problem_hint = "restart b"
+        assert switch.write_problem == ""
+        engine.write_problem = "no quorum"
+        assert switch.write_problem == "no quorum; restart b"
 
     run(story)

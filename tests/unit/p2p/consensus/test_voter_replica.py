@@ -1,6 +1,8 @@
 """The control process' side of consensus over Raft, with a raft process that says what the test wants."""
 
 import asyncio
+import io
+import logging
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from pathlib import Path
@@ -15,6 +17,7 @@ from p2p.consensus.process import pending_requests
 from p2p.consensus.process.pending_requests import TAG_BYTES
 from p2p.consensus.process.pipe_messages import (
     ControlHeartbeatReply,
+    ForwardedLogLine,
     InitialSnapshotChunk,
     InstallSnapshotChunk,
     ProposePayload,
@@ -22,6 +25,7 @@ from p2p.consensus.process.pipe_messages import (
     RaftProcessFailed,
     RaftProcessHeartbeat,
     RequestedSnapshotChunk,
+    ResyncFromLeader,
     SetRaftPeers,
     SnapshotUnavailable,
     StartRaft,
@@ -40,8 +44,9 @@ from p2p.consensus.raft.effects import (
     VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.voter_replica import RaftConsensus, VoterConfig
+from p2p.consensus.voter_replica import APPLY_BATCH, RESTART_MAX_S, STABLE_RUN_S, STARTUP_S, RaftConsensus, VoterConfig
 from ringrift_core.errors import RulesError, StorageError
+from tests.support.system.threadless_loop import run_threadless
 from tests.support.system.waiting import DEADLINE_S
 
 State = tuple[bytes, ...]
@@ -518,3 +523,113 @@ def test_a_body_that_is_shorter_than_a_tag_is_applied_like_any_other(children):
         assert served.state == (b"", b"")
 
     run(what, children)
+
+
+def test_restarts_back_off_until_a_process_has_run_for_a_while(children, monkeypatch):
+    monkeypatch.setattr(voter_replica, "RESTART_MIN_S", 1)
+
+    async def live():
+        await asyncio.sleep(100)
+        async with consensus() as served:
+            for ran_s, pause_s in [(0, 1), (0, 2), (2 * STABLE_RUN_S, 1)]:
+                await asyncio.sleep(ran_s)
+                children.all[-1].tell(None)
+                await asyncio.sleep(pause_s - 0.1)
+                assert (served.raft_process_pid, served.voter_status, served.connected_peers) == (None, None, ())
+                assert served.write_problem == "the raft process has ended"
+                connection = io.BytesIO()
+                served.accept_connection(connection)
+                assert connection.closed
+                await asyncio.sleep(0.2)
+                assert (served.raft_process_pid, served.leader_term) == (FakeChild.pid, 1)
+
+    run_threadless(live())
+
+
+@pytest.mark.parametrize(
+    ("greeting", "waited_s"),
+    [
+        ([], STARTUP_S + RESTART_MAX_S),
+        ([RaftProcessFailed("locked", passing=True), None], STARTUP_S + RESTART_MAX_S / 2),
+        ([RaftProcessFailed("damaged", passing=False), None], 0),
+    ],
+)
+def test_a_start_waits_for_a_silent_process_or_a_locked_folder_but_not_forever(
+    children, monkeypatch, greeting, waited_s
+):
+    monkeypatch.setattr(voter_replica, "RESTART_MIN_S", RESTART_MAX_S / 2)
+    children.greeting = greeting
+
+    async def live():
+        await asyncio.sleep(100)
+        served = consensus()
+        assert "not been started" in served.write_problem
+        with pytest.raises(StorageError, match=r"the raft process \w"):
+            await served.__aenter__()
+        assert children.all[-1].ended
+        return asyncio.get_running_loop().time() - 100
+
+    assert run_threadless(live()) == waited_s
+
+
+def test_the_time_without_a_leader_counts_from_its_loss(children):
+    async def live():
+        async with consensus() as served:
+            for status in (LEADS, LEADS, HEADLESS, HEADLESS):
+                await asyncio.sleep(10)
+                children.all[0].tell(status)
+            await asyncio.sleep(1)
+            assert "no leader for 11 s" in served.write_problem
+            assert served.leader_term is None
+
+    run_threadless(live())
+
+
+@pytest.mark.parametrize("problem", ["too large", "fails", "busy"])
+def test_the_raft_process_learns_that_a_snapshot_will_not_come(children, monkeypatch, problem):
+    if problem == "too large":
+        monkeypatch.setattr(voter_replica, "STATE_BYTES_MAX", -1)
+    if problem == "fails":
+        monkeypatch.setattr(History, "dump", lambda history, _state: history.load(b"broken"))
+
+    async def live():
+        async with consensus():
+            for _ in range(2):
+                children.all[0].tell(*[SnapshotRequested(0)] * (2 if problem == "busy" else 1))
+                await asyncio.sleep(1)
+
+    run_threadless(live())
+    assert children.all[0].told.count(SnapshotUnavailable(0)) == 2
+
+
+def test_new_peers_and_resyncs_reach_the_raft_process_and_its_log_lines_come_back(children, caplog):
+    peers = (RaftPeer("b", (), bytes(32)),)
+
+    async def live():
+        async with consensus() as served:
+            served.set_peers(peers)
+            served.renew()
+            children.all[0].tell(ForwardedLogLine(logging.WARNING, "the disk is slow"))
+            await asyncio.sleep(1)
+
+    run_threadless(live())
+    assert children.all[0].told[-2:] == [SetRaftPeers(peers), ResyncFromLeader()]
+    assert caplog.messages == ["the disk is slow"]
+
+
+@pytest.mark.parametrize(
+    ("update", "woken_at_version"),
+    [
+        (PayloadsCommitted(1, (TAG,)), 1),
+        (InstallSnapshotChunk(5, b"", last=True), 5),
+        (PayloadsCommitted(1, (TAG,) * 10 * APPLY_BATCH), 5 * APPLY_BATCH),
+    ],
+)
+def test_waiters_wake_at_once_even_within_a_long_batch(children, update, woken_at_version):
+    async def live():
+        async with consensus() as served:
+            children.all[0].tell(update)
+            assert 0 < await served.changed(0, 10) <= woken_at_version
+            assert asyncio.get_running_loop().time() == 0
+
+    run_threadless(live())

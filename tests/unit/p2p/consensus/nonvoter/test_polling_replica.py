@@ -31,6 +31,8 @@ from p2p.consensus.nonvoter import polling_replica as following_module
 from p2p.consensus.nonvoter.codec import RecordBatch, WatchSnapshotChunk, decode_response
 from p2p.consensus.nonvoter.codec import encode_response as form_of
 from p2p.consensus.nonvoter.polling_replica import (
+    COMMAND_BYTES_MAX,
+    TRY_S,
     NonVoterConsensus,
     NonVoterTiming,
     NoVoterReachedError,
@@ -40,7 +42,8 @@ from p2p.consensus.nonvoter.state_backup import read_state_copy
 from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchRequest
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
+from tests.support.system.threadless_loop import run_threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S, until
 
@@ -597,3 +600,122 @@ def test_a_refused_command_does_not_delay_an_accepted_one(monkeypatch):
 
     monkeypatch.setattr(asyncio, "to_thread", lambda call, *args: asyncio.sleep(0, call(*args)))
     run_virtual(run())
+
+
+def test_proposals_are_bounded_and_refused_once_the_replica_has_stopped(monkeypatch):
+    monkeypatch.setattr(following_module, "WAITING_MAX", 1)
+
+    async def run():
+        async with voters("v1") as group:
+            async with following(group) as follower:
+                with pytest.raises(InvalidArgumentError, match="too large"):
+                    await follower.propose(bytes(COMMAND_BYTES_MAX + 1), 5)
+                for sequence in (1, 2):
+                    proposals = (follower.propose(command(joining(sequence), sequence), 5) for _ in range(2))
+                    first, second = await asyncio.gather(*proposals, return_exceptions=True)
+                    assert first.accepted
+                    assert isinstance(second, BusyError)
+            with pytest.raises(StorageError, match="has stopped"):
+                await follower.propose(b"", 5)
+
+    run_threadless(run())
+
+
+class ScriptedVoters:
+    """Sends one response after the other, each after a delay, and then none."""
+
+    def __init__(self, *responses, delay_s=0):
+        self.responses = list(responses)
+        self.delay_s = delay_s
+        self.calls = []
+        timing = NonVoterTiming(pause_min_s=1, pause_max_s=4, startup_s=15, interval_min_s=0.5)
+        self.follower = NonVoterConsensus(StateMachine(), self, ["v1", "v2", "v3"], "w", lambda: 0.25, timing)
+
+    async def request(self, node, _method, path, _body=b"", *, timeout_s, bytes_max):
+        self.calls.append(
+            SimpleNamespace(node=node, path=path, timeout_s=timeout_s, at=asyncio.get_running_loop().time())
+        )
+        if not self.responses:
+            await asyncio.Event().wait()
+        response = self.responses.pop(0)
+        await asyncio.sleep(self.delay_s)
+        if isinstance(response, Exception):
+            raise response
+        return response if isinstance(response, bytes) else form_of(response)
+
+    async def follow(self):
+        async with self.follower:
+            await asyncio.sleep(5)
+
+
+EMPTY_STATE = StateMachine().dump(ClusterState())
+WHOLE_SNAPSHOT = WatchSnapshotChunk(1, len(EMPTY_STATE), 0, EMPTY_STATE)
+FIRST_PART = replace(WHOLE_SNAPSHOT, content=EMPTY_STATE[:5])
+LAST_PART = replace(WHOLE_SNAPSHOT, offset=5, content=EMPTY_STATE[5:])
+
+
+def test_the_pause_grows_while_all_voters_refuse_and_their_codes_are_reported():
+    group = ScriptedVoters(*[CallRefusedError("v", 403, "removed", "no", {})] * 12)
+    with pytest.raises(NoVoterReachedError) as failure:
+        run_threadless(group.follow())
+    assert failure.value.codes == {"removed"}
+    assert [call.at for call in group.calls if call.node == "v1"] == [0, 0.75, 2.25, 5.25, 8.25]
+
+
+def test_each_part_of_the_first_snapshot_extends_the_time_to_start():
+    group = ScriptedVoters(FIRST_PART, LAST_PART, delay_s=10)
+    run_threadless(group.follow())
+    assert group.follower.version == 1
+
+
+@pytest.mark.parametrize(
+    ("second_part", "reason"),
+    [
+        (replace(LAST_PART, version=2), "do not fit"),
+        (replace(LAST_PART, content=b""), "part is empty"),
+        (RecordBatch(1, ()), "no longer has"),
+    ],
+)
+def test_a_snapshot_that_breaks_off_is_not_loaded(second_part, reason):
+    with pytest.raises(NoVoterReachedError, match=reason):
+        run_threadless(ScriptedVoters(FIRST_PART, second_part).follow())
+
+
+def test_polls_keep_their_distance_and_only_the_first_one_to_a_voter_is_short():
+    group = ScriptedVoters(WHOLE_SNAPSHOT, RecordBatch(2, ()), UnreachableError("v1", "down"))
+    run_threadless(group.follow())
+    polls = [(call.node, call.at, parse_qs(call.path)["wait"]) for call in group.calls[1:]]
+    assert polls == [("v1", 0.5, ["15"]), ("v1", 1, ["15"]), ("v2", 1, ["2"])]
+    assert all(call.timeout_s > 15 and "zlib=1" in call.path for call in group.calls)
+
+
+def test_a_proposal_gives_each_voter_a_limited_part_of_its_time_and_lists_their_failures():
+    group = ScriptedVoters(WHOLE_SNAPSHOT, delay_s=2)
+
+    async def run():
+        async with group.follower:
+            await asyncio.sleep(1)
+            group.responses = [b"garbage", UnreachableError("v2", "down"), CallRefusedError("v3", 503, "busy", "", {})]
+            await group.follower.propose(b"", TRY_S + 1)
+
+    with pytest.raises(StorageError, match="v1: its response is not a valid result; v2: down; v3"):
+        run_threadless(run())
+    assert [(call.node, TRY_S - call.timeout_s) for call in group.calls[2:]] == [("v1", 0), ("v2", 1), ("v3", 3)]
+
+
+def test_a_large_state_is_copied_less_often_and_a_failure_is_logged_once(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(following_module, "COPY_BYTES_PER_S", 1)
+    path = tmp_path / "copy"
+
+    async def run():
+        async with voters("v1") as group, following(group, NonVoterTiming(wait_s=1000), copy=path):
+            await asyncio.sleep(1)
+            interval_s = path.stat().st_size
+            await group.do(joining(1))
+            monkeypatch.setattr("p2p.consensus.nonvoter.state_backup.STATE_BYTES_MAX", 1)
+            await asyncio.sleep(interval_s - 2)
+            assert not caplog.messages
+            await asyncio.sleep(3 * interval_s)
+
+    run_threadless(run())
+    assert caplog.text.count("too large for a copy") == 1

@@ -1,21 +1,38 @@
 """The shell of the raft process, with a voter, connections and a pipe in memory."""
 
 import asyncio
+import logging
+import socket
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
-from p2p.consensus.process import main_loop
-from p2p.consensus.process.main_loop import VoterRunner, first_leaf_exception
+from p2p.auth.node_key import load_or_create_key
+from p2p.consensus.process import main_loop, pipe_messages
+from p2p.consensus.process.main_loop import (
+    UNREAD_BYTES_FEW,
+    PipeLogHandler,
+    VoterRunner,
+    first_leaf_exception,
+    run_raft_process,
+)
 from p2p.consensus.process.pipe_messages import (
+    TO_CONTROL,
     ControlHeartbeatReply,
+    ForwardedLogLine,
+    InitialSnapshotChunk,
     InstallSnapshotChunk,
     InvalidPipeMessageError,
+    PipeDecoder,
     ProposePayload,
     RaftPeer,
     RaftProcessHeartbeat,
     RequestedSnapshotChunk,
+    ResyncFromLeader,
     SetRaftPeers,
     SnapshotUnavailable,
     StartRaft,
@@ -25,6 +42,7 @@ from p2p.consensus.process.pipe_messages import (
     VoterChangeRequest,
     VoterChangeResponse,
 )
+from p2p.consensus.process.voter_connections import WAN_LINKS
 from p2p.consensus.raft.effects import (
     PayloadsCommitted,
     ProposalFailed,
@@ -38,6 +56,7 @@ from p2p.consensus.raft.effects import (
 from p2p.consensus.raft.messages import InvalidMessageError
 from p2p.consensus.raft.timeouts import LAN, WAN
 from ringrift_core.errors import RulesError
+from tests.support.system.threadless_loop import run_threadless
 
 LEADS = VoterStatus(RaftRole.LEADER, "a", 1, quorum=True, voters=("a",), applied_version=0)
 
@@ -237,3 +256,90 @@ def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.Mo
     with pytest.raises(IndexError):
         asyncio.run(parts.shell.adapt_timeouts_loop())
     assert parts.raft.done == [("set_timeouts", WAN), ("set_timeouts", LAN)]
+
+
+def run_process(monkeypatch, *messages):
+    """Send one message a second to a raft process in this one, and return its exit code and its messages."""
+    monkeypatch.setattr(logging, "basicConfig", lambda **_: None)
+    control, control_end = socket.socketpair()
+    dialled, dialled_end = socket.socketpair()
+
+    async def run():
+        process = asyncio.create_task(run_raft_process(control_end, dialled_end))
+        dialled.close()
+        for message in messages:
+            control.sendall(pipe_messages.encode_message(message))
+            await asyncio.sleep(1)
+        return await process
+
+    with control, dialled_end:
+        code = run_threadless(run())
+        return code, list(PipeDecoder(TO_CONTROL).feed(control.recv(1 << 16)))
+
+
+@pytest.fixture
+def start(tmp_path):
+    load_or_create_key(tmp_path)
+    (key,) = tmp_path.rglob("*.key")
+    return StartRaft("c" * 32, "a", str(key), str(tmp_path / "raft"), ("a",), "lan", founded=True)
+
+
+def test_a_restarted_process_continues_its_log_and_ignores_the_base(monkeypatch, start):
+    base = InitialSnapshotChunk(5, b"base", last=True)
+    for version in (6, 7):
+        code, messages = run_process(monkeypatch, start, base, ProposePayload(1, b"command"), StopRaft())
+        assert code == 0
+        assert PayloadsCommitted(version, (b"command",)) in messages
+        assert RaftProcessHeartbeat(()) in messages
+
+
+def test_a_process_that_cannot_start_says_why(monkeypatch, start):
+    Path(start.key_path).write_bytes(b"damaged")
+    for messages, reason in [
+        ([ResyncFromLeader()], "ResyncFromLeader before"),
+        ([start, start], "instead of a base"),
+        ([replace(start, founded=False)], "key file is damaged"),
+    ]:
+        code, (failure,) = run_process(monkeypatch, *messages)
+        assert code == 1
+        assert reason in failure.reason
+
+
+def test_log_lines_are_forwarded_unless_the_control_process_is_behind():
+    pipe = FakePipe()
+    for pipe.unread_bytes in (0, 1, UNREAD_BYTES_FEW):
+        PipeLogHandler(pipe).emit(logging.makeLogRecord({"msg": "line", "levelno": logging.INFO}))
+    assert pipe.said == [ForwardedLogLine(logging.INFO, "line")] * 2
+
+
+def test_a_follower_sleeps_until_an_event_and_then_ticks_at_once():
+    parts = Parts()
+    runner = parts.shell
+    parts.raft.next_tick_in_s = 1000
+    parts.raft.may_lead = True
+    parts.links.longest_round_trip_s = lambda: 0.2
+    events = [
+        partial(runner.on_connected, "b", 2),
+        partial(runner.on_frame, "b", b""),
+        partial(runner.on_disconnected, "b"),
+        partial(runner.handle_control_message, ResyncFromLeader()),
+    ]
+
+    async def run():
+        loops = [
+            asyncio.create_task(loop())
+            for loop in (runner.tick_loop, runner.pipe_heartbeat_loop, runner.adapt_timeouts_loop)
+        ]
+        for event in events:
+            parts.raft.effects = [LEADS]
+            await asyncio.sleep(2)
+            assert parts.raft.effects
+            event()
+            await asyncio.sleep(0.001)
+            assert not parts.raft.effects
+        assert not any(loop.done() for loop in loops)
+
+    run_threadless(run())
+    assert ("resync_from_leader",) in parts.raft.done
+    assert not parts.raft.may_lead, "no heartbeat was answered"
+    assert parts.links.timing is WAN_LINKS
