@@ -4,6 +4,7 @@ import pytest
 import typer
 
 from p2p.cli.experiment.request import build_request, expand_variants
+from ringrift_core.config.environment import ConfigError
 
 
 def test_each_combination_of_values_is_a_variant():
@@ -28,3 +29,23 @@ def test_shares_and_budgets(share, budget):
 def test_a_bad_share_is_refused(share):
     with pytest.raises(typer.BadParameter, match="1% to 100%"):
         build_request(share, None)
+
+
+def test_a_per_node_setting_is_refused_before_its_value_is_sent():
+    with pytest.raises(ConfigError, match="per-node"):
+        expand_variants(["notify.url=secret"])
+
+
+def test_a_value_needs_a_key():
+    with pytest.raises(typer.BadParameter, match="KEY=VALUE"):
+        expand_variants(["=1"])
+
+
+def test_a_share_of_one_is_the_whole_cluster_unless_it_is_a_percentage():
+    assert build_request("1", None).share == 1
+    assert build_request("1%", None).share == 0.01
+
+
+def test_an_option_that_is_out_of_range_is_named():
+    with pytest.raises(typer.BadParameter, match=r"^games: "):
+        build_request(None, None, games=1)

@@ -3,10 +3,13 @@
 import json
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from p2p.cli.main import main
+from ringrift_core.kernel_cache import KernelSet
 from tests.support.system.cli_runner import run_cli
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
@@ -76,3 +79,100 @@ def test_play_loads_neither_network_nor_learning_libraries():
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "[]"
+
+
+COMMANDS = "ringrift_core.commands"
+
+
+@pytest.mark.parametrize(
+    ("line", "work"),
+    [
+        ("verify-traces x", "verify.traces.verify_traces"),
+        ("verify-vectors x", "verify.vectors.verify_vectors"),
+        ("results check x", "verify.results.check_results"),
+        ("shards check x", "inspect_shards.check_shards"),
+        ("selfplay", "selfplay.run_selfplay_command"),
+        ("gauntlet random", "gauntlet.run_gauntlet_command"),
+        ("gate", "gate.run_gate_command"),
+    ],
+)
+def test_a_failure_of_the_work_is_the_exit_code(cli, stub, compiled, line, work):
+    stub(f"{COMMANDS}.{work}", 1)
+    assert cli(line, 1).stderr == ""
+    assert compiled == [KernelSet.ALL]
+
+
+@pytest.mark.parametrize(
+    ("line", "work", "plays"),
+    [
+        ("show x", "show_position.show_position", True),
+        ("match random,greedy", "match.run_match_command", True),
+        ("net new x", "net.create_net_file", False),
+        ("net show x", "net.describe_checkpoint", False),
+        ("net export x", "net.export_net_file", False),
+    ],
+)
+def test_a_result_is_printed_and_only_games_wait_for_the_compiler(cli, stub, compiled, line, work, plays):
+    stub(f"{COMMANDS}.{work}", "the result")
+    assert cli(line).stdout == "the result\n"
+    assert bool(compiled) is plays
+
+
+@pytest.mark.parametrize(
+    ("options", "players", "may_swap"),
+    [
+        ("", ["human", "beginner"], True),
+        ("--num-players 3", ["human", "beginner", "beginner"], False),
+        ("--no-swap --agents greedy,random", ["greedy", "random"], False),
+    ],
+)
+def test_a_person_plays_beginners_and_only_two_players_may_swap(cli, stub, compiled, options, players, may_swap):
+    starts = stub("ringrift_core.game.Game.start")
+    games = stub(f"{COMMANDS}.play.play_in_terminal")
+    cli(f"play {options}")
+    assert (list(games[0].agents), starts[0].swap) == (players, may_swap)
+    assert compiled
+
+
+def test_a_lesson_is_checked_before_the_compiler_runs(cli, stub, compiled):
+    tutorials = stub(f"{COMMANDS}.tutorial.run_tutorial")
+    cli("learn 999", 2)
+    cli("learn 2")
+    assert len(tutorials) == len(compiled) == 1
+
+
+def test_warmup_compiles_everything_unless_only_the_first_kernels_are_wanted(cli, stub, compiled):
+    full_warmups = stub("ringrift_core.kernel_cache.warmup")
+    cli("warmup --first")
+    assert (compiled, full_warmups) == ([KernelSet.FIRST], [])
+    cli("warmup")
+    assert full_warmups
+
+
+def test_selfplay_passes_on_its_opponents_and_warns_of_an_ignored_option(cli, stub):
+    runs = stub(f"{COMMANDS}.selfplay.run_selfplay_command", 0)
+    cli("selfplay")
+    assert "--find-wins is ignored" in cli("selfplay --find-wins --opponent random=0.5").stderr
+    assert [run.opponents for run in runs] == [[], ["random=0.5"]]
+
+
+def test_the_candidate_of_a_gauntlet_is_its_argument_or_its_model(cli, stub):
+    runs = stub(f"{COMMANDS}.gauntlet.run_gauntlet_command", 0)
+    cli("gauntlet greedy --anchor old.pth")
+    cli("gauntlet --model new.pth")
+    assert [(run.arguments.candidate, run.arguments.anchors) for run in runs] == [
+        ("greedy", ("old.pth",)),
+        ("new.pth", ()),
+    ]
+
+
+def test_the_gate_checks_all_games_unless_a_game_or_a_net_is_named(cli, stub):
+    runs = stub(f"{COMMANDS}.gate.run_gate_command", 0)
+    for options in ("", "--num-players 3", "--model new.pth"):
+        cli(f"gate {options}")
+    assert [run.game for run in runs] == [None, "hex8_3p", "hex8_2p"]
+
+
+def test_an_alias_puts_its_command_before_the_users_arguments(stub):
+    stub(f"{COMMANDS}.net.describe_checkpoint", "a net")
+    assert run_cli("x.pth", command=partial(main, "net", "show")).stdout == "a net\n"

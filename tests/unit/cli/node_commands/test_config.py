@@ -3,6 +3,7 @@
 import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +17,7 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.settings_patch import effective_values
 from ringrift_core.errors import RingriftError
 from tests.support.system.cli_runner import run_cli
+from tests.unit.cli.harness import write_file
 
 
 class Session:
@@ -232,3 +234,48 @@ def test_changes_need_a_finalized_upgrade_which_stores_the_settings_in_force(con
         assert node.state.settings.values == {"seed": 4}
 
     config.run(scenario, seed=4, **{"node.initial_schema": 1})
+
+
+SAVED = {"changed": True, "revision": 4, "dry_run": False, "changes": []}
+
+
+@pytest.mark.parametrize(
+    ("line", "route", "fields"),
+    [
+        ("set seed 9", "", {"set": {"seed": "9"}, "dry_run": False}),
+        ("set seed=9 games=all --if-revision 3", "", {"set": {"seed": "9", "games": "all"}, "revision": 3}),
+        ("unset seed", "", {"unset": ["seed"]}),
+        ("apply new.yaml --reason test", "", {"set": {"seed": 9}, "reason": "test", "dry_run": False, "prune": False}),
+        ("diff new.yaml --prune", "", {"reason": "from new.yaml", "dry_run": True, "prune": True}),
+        ("undo 2", "/undo", {"undo": 2}),
+        ("pause-game hex8_3p", "/games", {"action": "pause", "game": "hex8_3p"}),
+    ],
+)
+def test_a_change_is_one_request(cli, node, line, route, fields):
+    write_file(Path("new.yaml"), "{seed: 9, node.cores: 1}")
+    node.responses[f"POST /admin/config{route}"] = SAVED
+    result = cli(f"config {line}")
+    assert result.stdout == "saved as revision 4\n"
+    assert ("skipping per-node settings" in result.stderr) is ("new.yaml" in line)
+    assert fields.items() <= node.bodies[f"/admin/config{route}"].items()
+
+
+def test_an_unclear_or_per_node_change_is_not_sent(cli, node):
+    for line in (
+        "set seed",
+        "set =9",
+        "set a b c",
+        "set seed=1 seed=2",
+        "set notify.url=x",
+        "seed undo",
+        "diff --prune",
+    ):
+        cli(f"config {line}", 2)
+    assert node.requests == []
+
+
+def test_a_converted_file_is_written_beside_the_original_by_default(cli):
+    write_file(Path("old/loop.yaml"), "seed: 9\nauto_scaling: {}\n")
+    assert "wrote old/loop.converted.yaml" in cli("config convert old/loop.yaml").stdout
+    cli("config convert old/loop.yaml -o new.yaml")
+    assert "seed: 9" in Path("new.yaml").read_text()

@@ -8,6 +8,7 @@ from typer.testing import CliRunner
 from p2p.cli.node import app
 from p2p.cli.node_commands import jobs as module
 from tests.support.nodes.recorded_node import RecordedNode
+from tests.unit.cli.harness import DOWN
 
 JOB = {"id": "training-1", "why": "it succeeded"}
 LOG = "GET /jobs/training-1/log"
@@ -67,3 +68,42 @@ def test_what_is_no_id_is_asked_of_nobody(words: list[str]):
     with RecordedNode({}) as node:
         assert "is not a job id" in run(node, *words, code=2)
         assert node.requests == []
+
+
+def test_following_a_log_gives_each_outage_the_full_time(cli, node, clock):
+    node.responses[LOG] = [page("one", following=4), page(following=4), DOWN, page("two", following=8), DOWN]
+    assert cli("jobs log training-1 --follow", 3).stdout == "one\ntwo\n"
+    assert clock.slept_s == 2 * module.POLL_S + module.OUTAGE_MAX_S
+
+
+def test_only_a_log_that_is_already_being_followed_is_waited_for(cli, node, clock):
+    node.responses[LOG] = [page("one", following=4), DOWN]
+    cli("jobs log training-1", 3)
+    cli("jobs log training-1 --follow", 3)
+    assert clock.slept_s == 0
+
+
+def test_the_note_of_a_log_is_printed_once(cli, node):
+    note = {"note": "a is gone"}
+    node.responses[LOG] = [page("one", following=4) | note, page(following=4) | note]
+    assert cli("jobs log training-1").stderr == "note: a is gone\n"
+    assert json.loads(cli("jobs log training-1 --json").stdout)["next"] == 4
+
+
+def test_earlier_attempts_are_shown_with_their_failures(cli, node):
+    tail = {"node": "a", "saved_at": 1e9, "fence": 1, "end": 9, "lines": ["step 3"]}
+    nothing = {"tails": [], "unavailable": ["b"]}
+    node.responses[f"{LOG}-tails"] = [{"tails": [tail, tail | {"failure": "out of memory"}]}, nothing]
+    result = cli("jobs log training-1 --previous")
+    assert "while it was running\nstep 3\n--- attempt on a" in result.stdout
+    assert result.stdout.endswith("when it failed: out of memory\nstep 3\n")
+    assert result.stderr == ""
+
+    assert "was found\nnote: could not search b" in cli("jobs log training-1 --previous").stderr
+    assert json.loads(cli("jobs log training-1 --previous --json").stdout) == nothing
+    cli("jobs log training-1 --previous --follow", 2)
+
+
+def test_an_option_with_a_value_may_precede_the_command(cli, node):
+    node.responses[LOG] = page("one", following=4, ended=True)
+    assert cli("jobs --data-dir cancel log training-1").stdout == "one\n"

@@ -9,7 +9,9 @@ from typer.testing import CliRunner
 from p2p.cli.node import app
 from p2p.cli.node_commands import nodes
 from p2p.cli.shared_options import parse_duration
+from tests.support.builders.statuses import node_row
 from tests.support.nodes.recorded_node import RecordedNode
+from tests.unit.cli.harness import DOWN, URL
 
 ORDER = "/admin/nodes/gpu-1"
 
@@ -91,3 +93,32 @@ def test_what_no_node_can_do_is_not_asked(words: list[str]):
     with RecordedNode() as node:
         assert CliRunner().invoke(app, ["nodes", *words, "--url", node.url]).exit_code == 2
         assert node.requests == []
+
+
+def test_a_removal_shows_each_state_once_and_gives_up_on_a_lost_cluster(cli, node, clock, monkeypatch):
+    monkeypatch.setattr(nodes, "POLL_S", 1.0)
+    waiting = answer("gpu-1 is being removed", "its vote")
+    node.responses[f"POST {ORDER}/remove"] = [waiting, waiting, DOWN]
+    assert cli("nodes remove gpu-1 --with-results", 3).stdout.count("being removed") == 1
+    assert node.bodies[f"{ORDER}/remove"] == {"with_results": True}
+    assert clock.slept_s == 2 + nodes.RETRY_MAX_S
+
+
+def test_the_end_of_a_nodes_log_is_printed(cli, node):
+    node.responses["GET /nodes/gpu-1/log"] = {"node": "gpu-1", "lines": ["one", "two"]}
+    assert cli("nodes log gpu-1 -n 2").stdout == "one\ntwo\n"
+    assert node.requests == ["GET /nodes/gpu-1/log?lines=2"]
+
+
+def test_the_list_has_the_roles_and_the_note_of_the_usage(cli, node):
+    usage = {"gpu-1": {"role": "leader", "jobs": {}, "now": {}, "recent": {}}}
+    node.responses["GET /nodes"] = {"nodes": [node_row("gpu-1")]}
+    node.responses["GET /usage"] = {"nodes": usage, "recent_minutes": 5, "mean": {}, "note": "just started"}
+    result = cli("nodes")
+    assert "leader" in result.stdout
+    assert result.stderr == "note: just started\n"
+
+
+@pytest.mark.parametrize("option", [f"--url {URL}", "--data-dir other", "--all"])
+def test_a_misplaced_option_does_not_send_the_request_to_the_default_node(cli, option):
+    assert "put options after remove" in cli(f"nodes {option} remove gpu-1", 2).stderr

@@ -5,18 +5,20 @@ import json
 import socket
 import time
 from contextlib import nullcontext
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request, build_stored_cost_report
+from managers.rental.cost_report import BudgetChangeRequest, CostReport, apply_budget_request, build_stored_cost_report
 from managers.rental.ledger import RentalEndCause
-from managers.rental.ledger_storage import write_ledger
+from managers.rental.ledger_storage import read_ledger, write_ledger
 from managers.rental.proof.records import ProofStep, ProviderProof, passed
 from managers.rental.provider import ProviderError
 from p2p.cli.node import main
 from p2p.cli.node_commands import rent_trial
+from p2p.cli.node_commands.rent import POLL_S, load_rental_settings, run_machine_renter_node
 from p2p.node.running import run_embedded_node
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RingriftError
@@ -26,6 +28,7 @@ from tests.clouds.provider_server import KEY
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.system.cli_runner import run_cli
 from tests.support.virtual.rental import UNUSED_URL
+from tests.unit.cli.harness import URL, write_file
 from tests.unit.managers.rental.ledger_harness import LedgerHarness
 
 URLS = dict.fromkeys(("rental.vast_url", "rental.runpod_url", "rental.source"), UNUSED_URL)
@@ -175,3 +178,101 @@ def test_a_trial_at_a_running_node_is_followed_until_it_ends(monkeypatch):
     assert rent_trial._run_at_running_node(None, request).end == finished.end
     with pytest.raises(RingriftError, match="renting continues"):
         rent_trial._run_at_running_node(None, request)
+
+
+@pytest.fixture
+def billed_ledger(tmp_path):
+    """The ledger of a stopped node with one machine and a budget of 10 dollars."""
+    harness = LedgerHarness()
+    harness.join("aa")
+    write_ledger(NodeFolder(tmp_path).rental, harness.ledger)
+    return harness.ledger
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--end-all --budget 5", "either --budget or"),
+        ("--end-all --trial", "either --trial or"),
+        ("plan.yaml --end-all --dry-run", "--dry-run needs"),
+        ("--advertise 127.0.0.1:1", "--advertise needs"),
+    ],
+)
+def test_conflicting_options_neither_rent_nor_destroy(cli, node, options, message):
+    assert message in cli(f"rent {options}", 2).stderr
+    assert node.requests == []
+
+
+def test_end_all_waits_until_the_providers_confirm(cli, node, clock, billed_ledger):
+    one_left = build_stored_cost_report(billed_ledger)
+    node.responses = {
+        "POST /admin/budget": one_left,
+        "GET /costs": [one_left, CostReport(), CostReport(nothing_left=True)],
+    }
+    result = cli("rent --end-all --json")
+    assert node.bodies == {"/admin/budget": {"end_all": True}}
+    assert result.stderr.splitlines() == [f"{count} machines are not yet confirmed destroyed" for count in (1, 0)]
+    assert json.loads(result.stdout)["nothing_left"]
+    assert clock.slept_s == 3 * POLL_S
+
+
+def test_end_all_uses_the_local_ledger_unless_a_remote_node_is_meant(cli, patch_function, billed_ledger):
+    async def destroy(file, _settings, _keys, show):
+        show(await file.read())
+
+    patch_function("p2p.rental.stopped_node.destroy_all_machines", destroy)
+    write_file(Path("plan.yaml"), "node.data_dir: .")
+    cli(f"rent plan.yaml --end-all --url {URL}", 3)
+    result = cli("rent --end-all")
+    assert result.stderr == "1 machines are not yet confirmed destroyed\n"
+    assert result.stdout == "no rented machines are left\n"
+
+
+def test_a_ledger_without_machines_is_no_cause_for_a_warning(cli, tmp_path):
+    write_ledger(NodeFolder(tmp_path).rental, LedgerHarness().ledger)
+    assert cli("rent").stderr == ""
+
+
+def test_a_renting_node_is_public_and_has_a_token_unless_the_user_has_chosen(cli, tmp_path, monkeypatch):
+    default = load_rental_settings(None, tmp_path).settings.node
+    assert (default.host, default.admin_token_file) == ("0.0.0.0", tmp_path / "identity/admin.token")
+    file = write_file(Path("plan.yaml"), "node: {host: 127.0.0.1, admin_token_file: mine}")
+    chosen = load_rental_settings(file, None).settings.node
+    assert (chosen.host, chosen.admin_token_file.name) == ("127.0.0.1", "mine")
+    monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "x" * 40)
+    assert load_rental_settings(None, None).settings.node.admin_token_file is None
+
+
+@pytest.mark.parametrize(
+    ("options", "companion", "stored_budget"),
+    [
+        ({}, "accompany_rental", 70),
+        ({"dollars": 5}, "accompany_rental", 10),
+        ({"trial": BudgetChangeRequest(max_nodes=2)}, "accompany_trial", 10),
+    ],
+)
+def test_only_a_plain_start_stores_the_plan_and_each_end_warns_of_billed_machines(
+    cli, stub, billed_ledger, tmp_path, capsys, options, companion, stored_budget
+):
+    stub("p2p.rental.sleep_inhibitor.inhibit_sleep", nullcontext(""))
+    starts = stub("p2p.cli.commands.loop.run_foreground_node", 5)
+    loaded = load_rental_settings(write_file(Path("plan.yaml"), "rental.budget_dollars: 70"), tmp_path)
+    assert run_machine_renter_node(loaded, as_json=False, **options) == 5
+    assert starts[0].limits.companion.func.__name__ == companion
+    assert read_ledger(NodeFolder(tmp_path).rental).plan.budget_dollars == stored_budget
+    awake, billed = capsys.readouterr().err.splitlines()
+    assert awake.startswith("keeping this machine awake")
+    assert "1 rented machine may still be billed" in billed
+
+
+def test_the_admin_token_is_private_and_survives_a_restart(cli, stub, tmp_path, capsys):
+    stub("p2p.rental.sleep_inhibitor.inhibit_sleep", nullcontext("no systemd"))
+    stub("p2p.cli.commands.loop.run_foreground_node", 0)
+    loaded = load_rental_settings(None, tmp_path / "new/data")
+    file = loaded.settings.node.admin_token_file
+    run_machine_renter_node(loaded, as_json=False)
+    token = file.read_text()
+    run_machine_renter_node(loaded, as_json=False)
+    assert file.read_text() == token
+    assert file.stat().st_mode & 0o077 == file.parent.stat().st_mode & 0o077 == 0
+    assert "cannot prevent sleep (no systemd)" in capsys.readouterr().err

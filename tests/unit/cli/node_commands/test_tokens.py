@@ -55,3 +55,13 @@ def test_an_expired_token_is_refused(tmp_path):
     with pytest.raises(RingriftError, match="expired on 2023-11-14 22:13 UTC; ask the cluster's owner for a new token"):
         use(token, tmp_path)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_redeemed_token_is_followed_by_the_start_command(cli, stub, tmp_path):
+    stub("p2p.membership.join.guest_tokens.redeem_join_token", "guest.0123abcd")
+    assert cli("tokens use rr1.abc").stdout.endswith(f"guest.0123abcd; start it: ringrift-p2p --data-dir {tmp_path}\n")
+
+
+def test_json_is_the_response_of_the_node(cli, node):
+    node.responses["GET /admin/tokens"] = {"tokens": []}
+    assert cli("tokens list --json").stdout == '{"tokens":[]}\n'

@@ -1,9 +1,12 @@
 """What `ringrift-p2p up` refuses before it starts anything, and what it says at the end."""
 
+import json
 import socket
 import subprocess
 import sysconfig
+from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
@@ -18,6 +21,7 @@ from p2p.cli.node_commands.up import (
     reject_custom_certificate,
     require_free_ports,
 )
+from p2p.local_cluster.certificate import ensure_certificate_files
 from p2p.local_cluster.launch_plan import NodeLaunchPlan, plan_nodes
 from p2p.local_cluster.runner import LocalClusterResult
 from p2p.local_cluster.status_snapshot import LocalClusterSnapshot
@@ -25,6 +29,7 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
+from tests.unit.cli.harness import write_file
 
 
 def plans(folder: Path, port: int = 8770) -> tuple[NodeLaunchPlan, ...]:
@@ -112,3 +117,75 @@ def test_settings_of_the_file_that_up_replaces_are_named(tmp_path):
     file.write_text("node: {node_id: mine, cores: 2}")
     (note,) = describe_replaced_settings(load_settings(file, environment={}), file)
     assert note.endswith(": node.node_id")
+
+
+@pytest.fixture
+def clusters(stub):
+    """The clusters that `up` has run; each ends after a minute with exit code 1."""
+    stub("socket.create_server", SimpleNamespace(close=lambda: None))
+    stub("ringrift_core.system.resources.usable_cores", 6)
+    stub("ringrift_core.kernel_cache.can_cache", True)
+    stub("ringrift_core.kernel_cache.is_compiled", False)
+    stub("resource.getrusage", SimpleNamespace(ru_utime=30.0, ru_stime=4.0))
+    return stub(
+        "p2p.local_cluster.runner.run_cluster", LocalClusterResult(1, False, 60.0, LocalClusterSnapshot((), (), 60.0))
+    )
+
+
+def test_up_shares_the_cores_and_says_where_the_cluster_is(cli, clusters, tmp_path):
+    Path("here/node-9").mkdir(parents=True)
+    write_file(Path("loop.yaml"), "{node.node_id: mine, jobs.stop_seconds: 100}")
+    result = cli("up --data-dir here --config loop.yaml --port 9000 --game hex8_3p --stay", 1)
+    spec = clusters[0].spec
+    assert [plan.cores for plan in spec.plans] == [2, 2, 2]
+    assert 100 < spec.drain_s < 200
+    assert (spec.trust, spec.kernels_log) == (None, tmp_path / "here/logs/kernels.log")
+    assert not spec.stays, "a script must not wait for Ctrl-C"
+    assert Path("here/cluster.token").exists()
+    assert Path("here/logs").is_dir()
+
+    dashboard, activity, duration = result.stdout.splitlines()
+    assert "http://127.0.0.1:9000/dashboard" in dashboard
+    assert activity.startswith("3 nodes are training hex8_3p in")
+    assert "34 s of CPU time" in duration
+    assert "node.node_id\nnote: node-9 is left over" in result.stderr
+
+
+def test_up_with_tls_trusts_its_own_certificate_and_json_ends_with_the_result(cli, clusters):
+    output = cli("up --nodes 1 --tls --json --set node.cores=1 --set seed=4", 1).stdout
+    *_, hint, end = map(json.loads, output.splitlines())
+    assert "SSL_CERT_FILE=" in hint["text"]
+    assert (end["event"], end["code"], end["cpu_s"], end["files"]) == ("ended", 1, 34, {})
+    spec = clusters[0].spec
+    assert spec.trust is not None
+    assert not spec.names_games
+    assert {"node.cores=1", "seed=4"} <= set(spec.arguments["node-1"])
+
+
+@pytest.mark.parametrize(
+    ("has_jobs", "can_cache", "is_compiled"), [(False, True, False), (True, False, False), (True, True, True)]
+)
+def test_up_starts_no_compiler_whose_work_would_be_wasted(cli, stub, clusters, has_jobs, can_cache, is_compiled):
+    stub("ringrift_core.kernel_cache.can_cache", can_cache)
+    stub("ringrift_core.kernel_cache.is_compiled", is_compiled)
+    cli(f"up --set node.disable_local_tasks={json.dumps(not has_jobs)}", 1)
+    assert clusters[0].spec.kernels_log is None
+
+
+def test_up_starts_nothing_with_a_foreign_certificate_or_a_taken_port(cli, stub, clusters):
+    write_file(Path("loop.yaml"), "node: {tls_cert: a.pem, tls_key: a.key}")
+    assert "use --tls" in cli("up --config loop.yaml", 2).stderr
+    stub("socket.create_server", OSError("in use"))
+    assert "cannot listen" in cli("up", 2).stderr
+    assert clusters == []
+
+
+@pytest.mark.parametrize("lost_file", ["cluster.pem", "cluster.key"])
+def test_half_of_a_certificate_pair_is_replaced_by_a_valid_new_pair(tmp_path, lost_file):
+    cert, key = write_file(tmp_path / "cluster.pem", "old"), write_file(tmp_path / "cluster.key", "old")
+    (tmp_path / lost_file).unlink()
+    now = datetime(2030, 6, 1, tzinfo=UTC)
+    ensure_certificate_files(cert, key, now)
+    certificate = x509.load_pem_x509_certificate(cert.read_bytes())
+    assert certificate.not_valid_before_utc < now < now.replace(year=2031) < certificate.not_valid_after_utc
+    assert "PRIVATE KEY" in key.read_text()

@@ -22,6 +22,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from tests.browser.fake_cluster import FakeCluster
+from tests.support.builders.statuses import PLAIN
 
 
 def prepared(cluster: FakeCluster) -> Callable[[str], bytes]:
@@ -123,3 +124,28 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
 
     status_command.status(data_dir=data, only_summary=True)
     assert "$12.50 spent." in capsys.readouterr().out
+
+
+def test_a_report_says_its_size_its_summary_and_what_did_not_fit(cli, node, stub, monkeypatch):
+    stub("p2p.cli.report.packer.build_report_page", bytes(200_000))
+    monkeypatch.setattr(command, "BYTES_MAX", 250_000)
+    node.responses["GET /status"] = PLAIN
+    node.responses["GET /summary"] = FakeCluster(machines=1, now=1e9).on_summary("", {})
+    node.responses["GET /models"] = {"models": [], "padding": "x" * 60_000}
+    output = cli("report run.html").stdout
+    assert output.startswith("run.html: 0.2 MB, data from gpu-1 at 2025-12-20 04:38 UTC\nleft out: 1 ")
+    assert "Next step" in output
+
+
+def test_a_bad_period_or_a_folder_is_refused_even_with_force(cli):
+    cli("report run.html --period soon", 2)
+    Path("run.html").mkdir()
+    assert "is a folder" in cli("report run.html --force", 2).stderr
+
+
+def test_the_page_refers_to_no_other_file():
+    page = build_report_page(1.0, {}).decode()
+    assert '"dashboard/' not in page
+    assert "modulepreload" not in page
+    imports = json.loads(page.split('type="importmap">')[1].split("</script>")[0])["imports"]
+    assert {url.partition(";")[0] for url in imports.values()} == {"data:text/javascript"}

@@ -13,10 +13,16 @@ from managers.cluster.heartbeat_table import NodesSnapshot
 from managers.events.records import ActivityLine
 from managers.events.transition_text import describe_transitions
 from managers.report.node_status import StatusInputs, build_node_status
+from managers.report.status_lists import WaitReasonRow
 from managers.report.status_records import CandidateStage, JobStatusRow, NetInstallStatus, NodeStatus
-from managers.state.commands import Join
+from managers.state.commands import HaltAll, Join
 from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
-from p2p.cli.views.local_cluster import CLUSTER_RENDERER, ClusterJsonLinesDisplay, render_cluster
+from p2p.cli.views.local_cluster import (
+    CLUSTER_RENDERER,
+    REPEAT_S,
+    ClusterJsonLinesDisplay,
+    render_cluster,
+)
 from p2p.local_cluster.launch_plan import plan_nodes
 from p2p.local_cluster.status_snapshot import (
     ActivityLineDeduplicator,
@@ -27,6 +33,8 @@ from p2p.local_cluster.status_snapshot import (
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, digest, single_node
+from tests.support.builders.statuses import PLAIN, game_status
+from tests.unit.cli.harness import job_row, render_lines
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
@@ -231,3 +239,56 @@ def test_the_games_of_the_cluster_replace_the_default_once_a_node_responds():
     default = ("square19_4p",)
     assert replace(sight(None, None, None), games=default).cluster_games == default
     assert replace(sight(said("node-1"), None, None), games=default).cluster_games == (GAME,)
+
+
+def test_the_live_view_has_the_goal_a_halt_the_waits_and_the_latest_outcomes():
+    cluster = single_node()
+    cluster.do(HaltAll(by="admin", reason="repairs"))
+    leader = said(
+        "node-1",
+        halt=cluster.state.halt,
+        data_dir="/my data",
+        term=3,
+        waits=(WaitReasonRow(game=GAME, what="training", why="no core"),),
+        recent=(ActivityLine(at=3.0, event="e", weight="outcome", text="a new net"),),
+        jobs=(job_row(node="node-1"), job_row(node="node-1", kind="gauntlet", status="queued")),
+    )
+    lines = render_lines(render_cluster(sight(leader, None, None, ready="Play it now", kernels="compiling")))
+    assert lines[0].endswith("until there is a champion on every node")
+    assert lines[1] == "Play it now"
+    assert lines[2].endswith("loop --resume --data-dir '/my data'`")
+    assert any(line.startswith(f"expected {GAME}") for line in lines)
+    assert [line for line in lines if "node-1: " in line] == [f"busy node-1: selfplay of {GAME}: starting"]
+    assert "leader node-2, epoch 5, term 3" in lines
+    assert lines[-3:-1] == [f"{GAME}: training: no core", "compiling"]
+    assert lines[-1].endswith("a new net")
+
+
+def test_plain_lines_name_missing_installs_only_while_they_delay_the_goal():
+    def summarize(status, **options):
+        return "\n".join(CLUSTER_RENDERER.summary(sight(status, None, None, **options)).values())
+
+    with_champion = said("node-1")
+    assert "not installed on node-2, node-3" in summarize(with_champion)
+    assert "not installed" not in summarize(with_champion, aim="")
+    assert "no champion yet" not in summarize(PLAIN)
+    assert summarize(None, kernels="compiling").startswith("compiling\n0 of 3")
+
+
+def test_an_unchanged_cluster_is_repeated_as_json_at_intervals():
+    out = io.StringIO()
+    with BackgroundWriter() as writer:
+        display = ClusterJsonLinesDisplay(writer, out, lambda: 9.0)
+        for intervals in (10, 10.5, 11, 11.5):
+            display.show_status(replace(sight(None, None, None), uptime_s=intervals * REPEAT_S))
+    assert [json.loads(line)["uptime_s"] / REPEAT_S for line in out.getvalue().splitlines()] == [10, 11]
+
+
+def test_paused_games_are_not_waited_for_unless_all_are_paused():
+    def list_games(*games):
+        return sight(PLAIN.model_copy(update={"games": games}), None, None).cluster_games
+
+    paused = game_status("hex8_3p", paused=True)
+    assert list_games(paused, game_status("hex8_4p")) == ("hex8_4p",)
+    assert list_games(paused) == ("hex8_3p",)
+    assert list_games() == (GAME,)

@@ -3,17 +3,23 @@
 import io
 import json
 import threading
+from types import SimpleNamespace
 
+import pytest
 from rich.console import Console
 
 from managers.deciders.decision import wait_condition
 from managers.events.records import ActivityLine
 from managers.jobs.progress_summary import JobProgress
 from managers.promotion.installer import champion_file_condition
+from managers.report.diagnostics.advice import FROM_SCRATCH_HINT
+from managers.report.diagnostics.advice_records import Advice
 from managers.report.node_status import JobActivity, StatusInputs, build_node_status
-from managers.report.status_records import NodeStatus
+from managers.report.status_lists import WaitReasonRow
+from managers.report.status_records import CandidateStage, NodeStatus, PredictedMilestone
 from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
+from p2p.cli.views import status as status_view
 from p2p.cli.views.displays import (
     WAITING_MAX,
     BackgroundWriter,
@@ -26,6 +32,8 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.champion_ratings import rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
+from tests.support.builders.statuses import PLAIN, champion_status, game_status
+from tests.unit.cli.harness import job_row, render_lines
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
@@ -186,3 +194,106 @@ def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
         screen = PlainTextDisplay(writer, Gone(), LOOP_RENDERER)
         screen.show_message("one")
         screen.show_message("two")
+
+
+MILESTONES = (PredictedMilestone(what="training", in_s=60, text="training soon"),)
+
+
+def status_of(*games, **fields):
+    return PLAIN.model_copy(update={"games": games, **fields})
+
+
+def test_the_row_of_a_game_counts_unsaved_games_and_gives_the_age_of_the_newest():
+    game = game_status(games=100, unsaved_games=5, games_per_h=60, freshness_h=0.5)
+    assert status_view.game_configs_table(status_of(game)).rows[0][5:8] == ("105", "60", "30 min ago")
+
+
+@pytest.mark.parametrize("needs_attention", [False, True])
+def test_the_body_has_paces_jobs_outcomes_and_notes(monkeypatch, needs_attention):
+    monkeypatch.setattr(status_view, "JOBS_SHOWN_MAX", 1)
+    node_status = status_of(
+        game_status("hex8_2p", pace="fast"),
+        game_status("hex8_3p", pace="fast"),
+        game_status("hex8_4p", pace=""),
+        gpu_efficiency=SimpleNamespace(needs_attention=needs_attention, text="90 % used.", why=""),
+        jobs=(job_row(reason="no core"),) * 2,
+        jobs_total=5,
+        recent=(outcome("promoted"),),
+        notes=("old driver",),
+    )
+    lines = render_lines(status_view.render_status_body(node_status))
+    assert ("rented 90 % used." in lines) is not needs_attention
+    assert {"learning hex8_2p, hex8_3p: fast", "job-1 running no core - -", "and 4 more"} <= set(lines)
+    assert lines[-2].endswith("promoted")
+    assert lines[-1] == "note: old driver"
+
+
+def test_only_a_game_whose_learning_is_stuck_has_no_forecast():
+    waits = (
+        WaitReasonRow(game="stuck", what="training", why="", is_trouble=True),
+        WaitReasonRow(game="fine", what="training", why=""),
+        WaitReasonRow(game="fine", what="canary", why="", is_trouble=True),
+    )
+    games = [game_status(name, milestones=MILESTONES) for name in ("stuck", "fine")]
+    node_status = status_of(*games, game_status(milestones=()), waits=waits)
+    assert status_view.format_next_milestones(node_status) == ["fine: training soon"]
+
+
+def test_waits_are_bounded_and_leave_problems_to_the_advice(monkeypatch):
+    monkeypatch.setattr(status_view, "WAITS_SHOWN_MAX", 1)
+    wait = WaitReasonRow(game=GAME, what="training", why="1 of 9 new games")
+    game = game_status(step=CandidateStage(number=2, share=None, text="in the gauntlet"))
+    node_status = status_of(game, waits=(wait.model_copy(update={"is_trouble": True}), wait, wait, wait))
+    assert status_view.format_wait_reasons(node_status) == [f"{GAME}: training: 1 of 9 new games", "and 2 more"]
+
+
+def test_a_plain_line_has_the_speed_and_is_repeated_only_for_another_champion():
+    def summarize(champion):
+        game = game_status(champion=champion, step=None, training="idle", games_per_h=1200, milestones=MILESTONES)
+        return status_view.summarize_game_configs(status_of(game))
+
+    assert list(summarize(None).values()) == [f"{GAME}: idle; 1,200 games/h; training soon"]
+    keys = summarize(champion_status(1)).keys()
+    assert keys == summarize(champion_status(1, elo=9)).keys()
+    assert keys != summarize(champion_status(1, sha256=digest(9))).keys()
+
+
+@pytest.mark.parametrize(
+    ("headline", "rows", "is_running", "covered", "lines"),
+    [
+        ("a", "ab", True, None, ["Headline. Detail.", "b"]),
+        ("a", "ab", False, None, ["a", "b"]),
+        ("standstill", "a", True, None, ["Headline.", "a"]),
+        ("standstill", "", True, None, ["Headline. Detail."]),
+        ("a", "ab", True, ["a"], ["b"]),
+        ("rollback", "", True, [], ["Headline. Detail."]),
+    ],
+)
+def test_no_advice_is_given_twice(monkeypatch, headline, rows, is_running, covered, lines):
+    advice = build_advice(headline, [{"id": name, "level": "warn", "text": name} for name in rows])
+    monkeypatch.setattr(status_view, "build_advice", lambda _: advice)
+    summary = None if covered is None else SimpleNamespace(recommendation=SimpleNamespace(covered_advice=covered))
+    assert [text.plain for text in status_view.render_advice(status_of(running=is_running), summary)] == lines
+
+
+def test_advice_has_its_cost_and_the_rest_is_counted(monkeypatch):
+    rows = [{"id": "a", "level": "warn", "text": "Slow.", "why": "Hot.", "cost": "$2"}] * (
+        status_view.ADVICE_SHOWN_MAX + 1
+    )
+    monkeypatch.setattr(status_view, "build_advice", lambda _: build_advice("fine", rows, more=3))
+    *_, last_row, rest, hint = (text.plain for text in status_view.render_advice(PLAIN))
+    assert (last_row, hint) == ("Slow. Hot. It costs $2.", FROM_SCRATCH_HINT)
+    assert "4 not shown" in rest
+
+
+def build_advice(headline_id, rows, more=0):
+    headline = {"id": headline_id, "level": "bad", "text": "Headline.", "second": "Detail."}
+    return Advice(at=1, headline=headline, advice=rows, more=more)
+
+
+@pytest.mark.parametrize(("role", "leader"), [("leader", "gpu-1"), ("follower", None)])
+def test_the_role_names_a_leader_only_if_that_is_another_node(role, leader):
+    text = status_view.format_node_role(
+        status_of(role=role, leader_id=leader, epoch=2, alive_peer_count=0, cluster_id="abc")
+    )
+    assert text == f"role {role}, epoch 2, other nodes online: 0, cluster abc"

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from p2p.rollout.release import ReleaseArchive
-from p2p.rollout.rolling_upgrade import roll_out
+from p2p.rollout.rolling_upgrade import roll_back_all, roll_out
 from ringrift_core.errors import RingriftError
 
 
@@ -87,3 +87,17 @@ def test_a_release_leaves_out_the_tokens_of_compose(tmp_path):
     release = ReleaseArchive.from_checkout(tmp_path)
     (tmp_path / "deploy/compose/.env").write_text("RINGRIFT_ADMIN_TOKEN=secret")
     assert ReleaseArchive.from_checkout(tmp_path) == release
+
+
+def test_a_rollout_reports_its_beginning_and_its_end():
+    first, *_, last = rolled_out([Recorder("a", []), Recorder("b", [])])[1].splitlines()
+    assert first.startswith("installing on 2 machines")
+    assert last == "all 2 machines are running this release"
+
+
+@pytest.mark.parametrize(("fails", "ending"), [("", "the previous release again"), ("back", "a: no back")])
+def test_a_rollback_says_whether_it_has_worked(fails, ending):
+    lines = []
+    assert asyncio.run(roll_back_all([Recorder("a", [], fails)], lines.append)) is (not fails)
+    assert lines[0] == "rolling back on a"
+    assert lines[1].endswith(ending)

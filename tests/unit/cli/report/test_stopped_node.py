@@ -1,0 +1,46 @@
+"""What a report can show from the folder of a stopped cluster member."""
+
+import json
+from contextlib import nullcontext
+
+import pytest
+
+from managers.machine.node_folder import NodeFolder
+from p2p.cli.report.stopped_node import load_offline_node
+from p2p.node.data_folder import ConsensusMode
+from ringrift_core.errors import RingriftError
+from tests.support.builders.cluster_state import NODE, OTHER_GAME, A, single_node
+from tests.unit.cli.harness import write_file
+
+MODULE = "p2p.cli.report.stopped_node"
+
+
+@pytest.mark.parametrize("subfolder", ["node-1", ""])
+def test_a_member_shows_its_nets_even_with_a_damaged_ledger(stub, compiled, tmp_path, capsys, subfolder):
+    cluster = single_node()
+    cluster.add_champion(A, OTHER_GAME)
+    cluster.configure({"seed": 9})
+    (tmp_path / "node-1").mkdir()
+    folder = NodeFolder(tmp_path / subfolder)
+    folder.log.mkdir()
+    write_file(folder.node_state)
+    write_file(folder.rental, "damaged")
+    stub(f"{MODULE}.read_node_facts", {})
+    stub(f"{MODULE}.detect_consensus_mode", ConsensusMode.VOTER)
+    stub(f"{MODULE}.lock_and_plan_recovery", nullcontext(cluster))
+
+    responder = load_offline_node(tmp_path)
+    assert "lacks the latest costs" in capsys.readouterr().err
+    assert (responder.status.node_id, responder.settings.seed) == (NODE, 9)
+    assert [game.game for game in responder.status.games] == [OTHER_GAME]
+    assert json.loads(responder.handle_get(f"/models/{A}/gate"))["outcome"] == "passed"
+    assert len(json.loads(responder.handle_get(f"/curves/{OTHER_GAME}"))["runs"]) == 1
+    with pytest.raises(RingriftError, match="not stored in its folder"):
+        responder.handle_get("/costs")
+    assert compiled
+
+
+def test_a_mistyped_folder_is_not_created(tmp_path):
+    with pytest.raises(RingriftError, match="no loop has run there"):
+        load_offline_node(tmp_path / "typo")
+    assert list(tmp_path.iterdir()) == []
