@@ -7,6 +7,8 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import nullcontext, redirect_stdout
+from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
 from typing import IO
@@ -15,6 +17,7 @@ import psutil
 import pytest
 
 from ringrift_core import kernel_cache
+from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules import jit
 from ringrift_core.jobs.__main__ import ensure_kernels_compiled
 from ringrift_core.kernel_cache import (
@@ -253,3 +256,102 @@ def test_a_progress_line_is_one_write_because_the_workers_share_a_pipe(monkeypat
     monkeypatch.setattr(sys, "stdout", SimpleNamespace(write=writes.append, flush=lambda: None))
     kernel_cache.print_progress("feed was there")
     assert [text for text in writes if text] == ["feed was there\n"]
+
+
+class FakeEntry:
+    """Also plays its own dispatcher and cache."""
+
+    arguments = ()
+
+    def __init__(self):
+        self.compiled = self
+        self.cache = self
+        self.error = ""
+        self.stats = SimpleNamespace(cache_hits=0)
+        self.loads = 0
+
+    def compile(self, _arguments):
+        self.stats.cache_hits = self.loads
+        self.loads += 1
+
+
+@pytest.fixture
+def compiler(tmp_path, monkeypatch):
+    """An empty cache for four entries. Its workers run in this process as soon as they are started."""
+    entries = {name: FakeEntry() for name in ("play", "score", "replay", "train")}
+    fake = SimpleNamespace(ENTRIES=entries, COMPILED=True, niceness=[], crash_code=0)
+
+    def run_worker(command, env, stdout):
+        with redirect_stdout(StringIO()) as output:
+            is_cached = kernel_cache.compile_entries(command[4:])
+        os.write(stdout.fileno(), output.getvalue().encode())
+        return nullcontext(SimpleNamespace(returncode=fake.crash_code if is_cached else kernel_cache.EXIT_NOT_CACHED))
+
+    folder = tmp_path / "kernels" / "rules" / "0"
+    folder.mkdir(parents=True)
+    monkeypatch.setattr(kernel_cache, "jit", fake)
+    monkeypatch.setattr(kernel_cache, "FIRST_GAMES", (("play",), ("score",)))
+    monkeypatch.setattr(kernel_cache, "REPLAY", (("replay",), ()))
+    monkeypatch.setattr(kernel_cache, "SEARCH", ())
+    monkeypatch.setattr(kernel_cache, "cache_dir", lambda: tmp_path)
+    monkeypatch.setattr(kernel_cache, "cache_folders", lambda: [folder])
+    monkeypatch.setattr(kernel_cache, "can_cache", lambda: True)
+    monkeypatch.setattr(kernel_cache, "subprocess", SimpleNamespace(Popen=run_worker))
+    monkeypatch.setattr(psutil.Process, "children", lambda _: [SimpleNamespace(nice=fake.niceness.append)])
+    return fake
+
+
+def test_a_warmup_compiles_and_reports_what_a_cache_lacks_despite_its_marker(compiler):
+    compiler.ENTRIES["play"].loads = 1
+    kernel_cache.mark_compiled(KernelSet.ALL)
+    lines = []
+    warmup(lines.append)
+    assert lines[0].startswith("kernels: compiling 4 into")
+    assert [line.split(" in ")[0] for line in lines[1:-1]] == [
+        "kernels: 2 of 4, replay",
+        "kernels: 3 of 4, train",
+        "kernels: 4 of 4, score",
+    ]
+    assert kernel_cache.is_compiled(KernelSet.ALL)
+
+
+@pytest.mark.parametrize(
+    ("unsaved", "ready"),
+    [("score", [KernelSet.REPLAY]), ("replay", [KernelSet.FIRST]), ("train", [KernelSet.FIRST, KernelSet.REPLAY])],
+)
+def test_a_set_is_ready_once_its_entries_are_cached_and_only_the_rest_has_low_priority(
+    compiler, capsys, unsaved, ready
+):
+    compiler.ENTRIES[unsaved].error = "the disk is full"
+    kernel_cache.compile_everything(print)
+    assert [part for part in KernelSet if kernel_cache.is_compiled(part)] == ready
+    assert bool(compiler.niceness) == (unsaved == "train")
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.endswith("the disk is full")
+
+
+def test_a_crash_of_the_compiler_is_an_error(compiler):
+    compiler.crash_code = -9
+    with pytest.raises(InvariantError, match="exit code -9"):
+        warmup(print)
+
+
+def test_a_warmup_needs_a_cache_unless_nothing_is_compiled(compiler, monkeypatch):
+    monkeypatch.setattr(kernel_cache, "can_cache", lambda: False)
+    with pytest.raises(StorageError, match="cannot cache"):
+        warmup(print)
+    compiler.COMPILED = False
+    lines = []
+    warmup(lines.append)
+    assert "NUMBA_DISABLE_JIT is set" in lines[0]
+
+
+def test_a_finished_set_makes_its_version_the_newest_and_removes_the_oldest(compiler):
+    (folder,) = kernel_cache.cache_folders()
+    for number in range(FOLDERS_KEPT + 1):
+        (folder.parent / f"{number:016x}").mkdir()
+    (folder / KernelSet.FIRST).touch()
+    os.utime(folder, (0, 0))
+    kernel_cache.mark_compiled(KernelSet.FIRST)
+    assert folder.stat().st_mtime > 0
+    assert len(list(folder.parent.glob("00*"))) == FOLDERS_KEPT

@@ -3,10 +3,12 @@
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
+from ringrift_core.audit import gauntlet as gauntlet_audit
 from ringrift_core.audit import match_moves
 from ringrift_core.audit.gauntlet import RequestedGauntlet, audit_decisions, verify_gauntlet
 from ringrift_core.audit.match_moves import find_heuristic_mismatches, make_search_checker
@@ -14,6 +16,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate import gauntlet as gauntlets
 from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.matches.match_file import StoredMatch, read_match, write_match
@@ -185,3 +188,65 @@ def test_only_a_match_against_a_champion_gets_more_time(folder, stem, monkeypatc
     rng = np.random.default_rng(1)
     audit_decisions(OpeningBook.of(KEY), matches, blocks, lambda _: checkers, rng, 28, has_champion=has_champion)
     assert budgets_s == expected_s
+
+
+@pytest.fixture
+def submission(folder, stem, monkeypatch):
+    """The stored gauntlet, for a test to forge. Its games are taken to be legal."""
+    result, matches = read_all(folder, stem)
+    stored = SimpleNamespace(result=result, matches=matches)
+    monkeypatch.setattr(gauntlet_audit, "read_gauntlet", lambda _: stored.result)
+    monkeypatch.setattr(gauntlet_audit, "check_gauntlet", lambda *_: stored.matches[: len(stored.result.rows)])
+    return stored
+
+
+@pytest.mark.parametrize(
+    ("field", "forge", "fault"),
+    [
+        ("seed", lambda seed: seed + 1, "not the requested ones"),
+        ("games", lambda games: games[2:] + games[:2], "not the requested ones"),
+        ("games", lambda games: games[:-2], "38 games were played .* should have ended after 40"),
+    ],
+)
+def test_a_match_must_have_exactly_the_requested_games(submission, field, forge, fault):
+    match = submission.matches[0]
+    submission.matches[0] = match.model_copy(update={field: forge(getattr(match, field))})
+    with pytest.raises(StorageError, match=fault):
+        verify_gauntlet(WANTED, Path(), "")
+
+
+def test_a_match_must_end_at_the_first_decision_after_its_minimum(submission, monkeypatch):
+    monkeypatch.setattr(gauntlets, "CHUNK_GAMES", 8)
+    with pytest.raises(StorageError, match="40 games were played"):
+        verify_gauntlet(WANTED, Path(), "")
+    submission.result = submission.result.model_copy(update={"games_min": 40})
+    assert verify_gauntlet(replace(WANTED, settings=replace(SETTINGS, games=40)), Path(), "") == submission.matches
+
+
+def test_a_verdict_that_differs_from_the_stored_one_is_refused(submission):
+    with pytest.raises(StorageError, match="was reported"):
+        verify_gauntlet(replace(WANTED, verdict=SprtOutcome.FAILED), Path(), "")
+
+
+def test_a_first_gauntlet_plays_the_ablations_but_need_not_store_them(submission):
+    first = replace(WANTED, champion=None, anchors=())
+    assert OpponentRole.NO_NET in dict(first.opponents)
+    submission.result = submission.result.model_copy(update={"rows": submission.result.rows[:2]})
+    assert len(verify_gauntlet(first, Path(), "")) == 2
+
+
+@pytest.mark.parametrize(("mismatches", "fault"), [(8, None), (9, "18 of 2000 checked"), (11, "11 of 1000 checked")])
+def test_a_sample_of_the_guests_blocks_may_have_only_a_few_mismatches(monkeypatch, mismatches, fault):
+    samples = []
+
+    def recompute(_book, games, _checkers, _rng, budget_s):
+        assert budget_s == 30
+        samples.append(set(games))
+        return match_moves.MismatchCounts(1000, mismatches)
+
+    monkeypatch.setattr(gauntlet_audit, "recompute_decisions", recompute)
+    match = SimpleNamespace(players=3, games=range(300), agents=[weak().identity] * 3)
+    blocks = [(1, 2, 4), (3, 0, 100), (4, 0, 100)]  # the gauntlet has ended before the last of them
+    with pytest.raises(StorageError, match=fault) if fault else nullcontext():
+        assert audit_decisions(None, [match] * 4, blocks, lambda _: {}, np.random.default_rng(1), 60) == 2000
+        assert (samples[0], len(samples[1])) == (set(range(6, 12)), 30)

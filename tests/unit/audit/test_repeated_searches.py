@@ -2,6 +2,7 @@
 
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -10,20 +11,22 @@ import torch
 from benchmarks.audited_players import CheatingPlayer, evaluator_in
 from ringrift_core.audit import repeated_searches
 from ringrift_core.audit.cheat_detection import AuditCounts, CheatingTest
-from ringrift_core.audit.repeated_searches import LAST_SAMPLES, audit_by_repeat_search
+from ringrift_core.audit.repeated_searches import LAST_SAMPLES, audit_by_repeat_search, count_auditable_samples
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic_scoring import HeuristicEvaluator
 from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
-from ringrift_core.search.evaluator import UniformEvaluator
+from ringrift_core.search.evaluator import NoisyEvaluator, UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.search.settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import OPENING, PlayedGame
 from ringrift_core.selfplay.shard_io import Shard, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from tests.support.builders import training_shards
+from tests.support.builders.played_games import OPENING_CHOICES
 
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
@@ -187,3 +190,106 @@ def test_settings_that_no_search_has_are_refused(honest, search):
     shard = Shard(replace(honest.manifest, header=replace(HEAD, search=search)), honest.columns)
     with pytest.raises(StorageError, match="search of this shard cannot be repeated"):
         found(shard)
+
+
+AUDITED = 2 * LAST_SAMPLES
+
+
+@pytest.fixture(scope="module")
+def two_games(tmp_path_factory):
+    """Random games that a net is said to have played from the start."""
+    games = [replace(game, takeover=0) for game in training_shards.games()[:2]]
+    return read_shard(training_shards.shard(tmp_path_factory.mktemp("games"), games, search=SETTINGS.to_record()))
+
+
+def relabel(shard, takeovers=(0, 0), players=None, **search):
+    header = shard.manifest.header
+    header = replace(header, players=players or header.players, search={**header.search, **search})
+    return Shard(replace(shard.manifest, header=header, takeovers=takeovers), shard.columns)
+
+
+class GivenSearches:
+    """The reference search, then the control. Each finds what is "recorded", or only the "played" or an "other" move.
+
+    Its best move is always another one than was played, and its drawn move the played one.
+    """
+
+    def __init__(self, monkeypatch, shard, *findings):
+        self.samples = shard.samples()
+        choices = np.split(shard.columns.choices, shard.columns.counts[:1])
+        self.played = np.array([choices[game][choice] for game, choice in self.samples.row_of])
+        self.findings = iter(findings)
+        self.evaluators = []
+        monkeypatch.setattr(repeated_searches, "create_search", lambda *_: self)
+
+    def begin(self, _slots, states, *_):
+        self.rows = [np.flatnonzero((self.samples.states == state).all(1))[0] for state in states]
+
+    def run(self, evaluator, _slots):
+        self.evaluators.append(evaluator)
+        finding = next(self.findings)
+        legal = [self.samples.legal[row] for row in self.rows]
+        played = self.played[self.rows]
+        other = np.array([ids[ids != move][0] for ids, move in zip(legal, played, strict=True)])
+        values = np.zeros((len(played), 2), np.float32)
+        if finding == "recorded":
+            targets = np.split(self.samples.policy, self.samples.legal.offsets[1:-1])
+            targets = [targets[row] for row in self.rows]
+            np.put_along_axis(values, self.samples.agents[self.rows], self.samples.root_value[self.rows], 1)
+        else:
+            targets = map(np.equal, legal, played if finding == "played" else other)
+        return SimpleNamespace(
+            target=np.concatenate([*targets], dtype=np.float32), values=values, best=other, drawn=played
+        )
+
+
+@pytest.mark.parametrize(
+    ("reference", "control", "expected"),
+    [("recorded", "recorded", (0, 0)), ("recorded", "other", (AUDITED, 0)), ("other", "other", (0, AUDITED))],
+)
+def test_targets_and_values_count_by_their_distance_from_the_reference(
+    two_games, monkeypatch, reference, control, expected
+):
+    searches = GivenSearches(monkeypatch, two_games, reference, control)
+    counts = found(two_games)
+    assert (counts.values, counts.rows) == (expected, AUDITED)
+    assert counts.targets == pytest.approx(expected, abs=1), "a random target may favour the other move, too"
+    assert [type(evaluator) for evaluator in searches.evaluators] == [HeuristicEvaluator, NoisyEvaluator]
+    assert searches.rows[-1] == len(searches.samples) - 1
+
+
+@pytest.mark.parametrize(("reference", "expected"), [("played", (1, 0)), ("other", (0, 1))])
+def test_the_control_draws_its_moves_for_as_long_as_selfplay_did(two_games, monkeypatch, reference, expected):
+    """Only the latest sample is past the drawn decisions, so only there the control's move differs."""
+    searches = GivenSearches(monkeypatch, two_games, reference, "other")
+    latest_choice = searches.samples.row_of[:, 1].max()
+    assert found(relabel(two_games, drawn_decisions=latest_choice - OPENING_CHOICES)).choices == expected
+
+
+@pytest.mark.parametrize(
+    ("reference", "own_target", "expected"),
+    [("played", 1, (AUDITED, 0)), ("other", 1, (0, 0)), ("other", 0, (0, AUDITED))],
+)
+def test_a_move_of_an_unknown_net_counts_against_it_only_if_its_own_target_rules_it_out(
+    two_games, monkeypatch, reference, own_target, expected
+):
+    samples = GivenSearches(monkeypatch, two_games, reference, "other").samples
+    samples.policy[:] = own_target / 2
+    monkeypatch.setattr(Shard, "samples", lambda *_: samples)
+    assert found(relabel(two_games, None, drawn_decisions=0)) == AuditCounts(choices=expected, rows=AUDITED)
+
+
+def test_only_affordable_searches_after_a_nets_takeover_are_auditable(two_games):
+    last_but_one = np.flatnonzero(training_shards.games()[1].policy_target_mask)[-2]
+    late = (10_000, last_but_one)
+    assert count_auditable_samples(relabel(two_games, late)).tolist() == [0, 2]
+    assert count_auditable_samples(relabel(two_games, late, HEAD.players)).tolist() == [LAST_SAMPLES] * 2
+    assert found(relabel(two_games, sims=repeated_searches.SIMS_MAX + 1)) == AuditCounts()
+    version_2 = relabel(two_games, search_version=2, search={})
+    assert count_auditable_samples(version_2).sum() == AUDITED
+
+
+@pytest.mark.parametrize("search", [{"sims": -1}, {"sims": "many"}, {"search": {"cache_entries": 1 << 24}}])
+def test_invalid_settings_are_refused_before_any_search(two_games, search):
+    with pytest.raises(StorageError, match="cannot be repeated"):
+        count_auditable_samples(relabel(two_games, **search))

@@ -104,3 +104,20 @@ def test_a_net_does_not_shrink():
 def test_a_net_without_a_version_takes_the_weights_of_earlier_releases():
     key = ConfigKey.parse("hex8_2p")
     assert not Net(key, "nano").load_state_dict(Net(key, "nano", version=1).state_dict()).missing_keys
+
+
+@torch.no_grad()
+def test_a_tiny_net_keeps_its_results_and_its_new_channels_ignore_constant_inputs():
+    net = noisy_net("hex8_2p", "2x8")
+    larger = grow_net(net, "3x24")
+    inputs = encoded(random_positions("hex8_2p", 1, 6))
+    before = net(inputs, auxiliary=True)
+    after = larger(inputs, auxiliary=True)
+    for head in ("logits", "win", "score", "ownership"):
+        assert torch.allclose(getattr(after, head), getattr(before, head), atol=1e-5), head
+    assert (larger.stem.globals(100 * torch.randn(larger.stem.globals.in_features))[8:] > 0).all()
+    for block, old_channels in zip(larger.blocks, (8, 8, 0), strict=True):
+        filters = block.first.weight[old_channels:] * larger.grid.taps
+        assert filters.sum((2, 3)).abs().max() < 1e-5 < filters.abs().mean()
+        assert not block.first.bias[old_channels:].any()
+        assert block.pool is None or not block.pool(torch.ones(block.pool.in_features))[old_channels:].any()

@@ -2,7 +2,9 @@
 
 import pytest
 
-from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN, GROWS_EVERY_S, ConcurrentGameLimit
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.selfplay.concurrency import GAME_S, GAMES_MIN, GROWS_EVERY_S, ConcurrentGameLimit, positions_per_game
+from ringrift_core.selfplay.game_loop import SelfplaySettings
 
 MB = 1 << 20
 
@@ -59,3 +61,18 @@ def test_games_double_each_second_only_far_below_the_limit():
     for rate, expected in ((100_000, [64, 128, 256, 512]), (1000, [64] * 4)):
         games = ConcurrentGameLimit(1024, 1000.0, on_gpu=True)
         assert [games.recompute_limit(second, rate * second) for second in range(1, 5)] == expected
+
+
+def test_a_game_costs_a_root_and_the_mean_simulations_for_each_decision():
+    key = ConfigKey.parse("hex8_2p")
+    decisions = positions_per_game(key, SelfplaySettings(sims=0))
+    assert 20 < decisions < 150
+    assert positions_per_game(key, SelfplaySettings(sims=32, cheap_sims=8, full_share=0.25)) == pytest.approx(
+        15 * decisions
+    )
+
+
+def test_the_limit_follows_the_speed_of_the_latest_interval():
+    games = ConcurrentGameLimit(1000, GAME_S, on_gpu=False)
+    totals = [(100, 7000), (110, 10_000), (120, 11_000), (122, 10**6), (130, 10**6)]
+    assert [games.recompute_limit(now, evaluated) for now, evaluated in totals] == [1000, 300, 100, 100, 200]

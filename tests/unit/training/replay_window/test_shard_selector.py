@@ -161,3 +161,15 @@ def test_a_folder_is_read_in_the_order_of_the_choice(tmp_path):
         assert order == [it.sha256 for it in choice.order_by_priority(everything.scanned_shards)]
         assert len(order) == 200
     assert min(everything.scanned_shards, key=newest_first_key).at == int((NOON + timedelta(minutes=199)).timestamp())
+
+
+def test_a_run_that_reads_part_of_its_window_takes_that_share_of_the_shards_first():
+    selector = ShardSelector.from_run(
+        SimpleNamespace(rows_made=50_000_000, steps=4000, batch=256, seed=1, recent_window=False)
+    )
+    shards = offered(selector.window_samples // ROWS)
+    selection = chosen(selector, shards)
+    assert len(selection) == 103
+    assert sum(selector.is_shard_sampled(shard.sha256[:16]) for shard in shards) == pytest.approx(103, abs=25)
+    assert selection[-1].at < len(shards) / 4
+    assert chosen(selector, selection) == selection
