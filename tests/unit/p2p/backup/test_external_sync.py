@@ -17,6 +17,7 @@ from managers.state.records.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
 from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.direct_calls import in_background, in_virtual_time, now
 from tests.support.system.io_errors import unreadable
 
 WRITER = 'printf x >> "$2/backup.json"'
@@ -142,3 +143,42 @@ def test_the_writer_role_is_released_if_the_child_cannot_start(node, monkeypatch
     monkeypatch.setattr(external_sync, "start_child_async", AsyncMock(side_effect=OSError("too many open files")))
     assert node.poll() == {"Failing"}
     assert EXTERNAL_SYNC_LEADER not in node.cluster.state.roles
+
+
+class SlowChild:
+    """Reports progress every 20 seconds, five times, and then hangs."""
+
+    returncode = None
+
+    async def start(self, *_, **__):
+        self.stderr = self.print_progress()
+        return self
+
+    async def print_progress(self):
+        for _ in range(5):
+            await asyncio.sleep(20)
+            yield b"\n"
+        await asyncio.Event().wait()
+
+    def kill(self):
+        self.killed_at = now()
+
+
+@in_virtual_time
+async def test_a_slow_copy_keeps_its_role_and_is_killed_only_after_its_progress_ends(node, monkeypatch):
+    child = SlowChild()
+    holders = []
+
+    def beat():
+        node.cluster.advance(100)
+        holders.append(node.cluster.state.roles.get(EXTERNAL_SYNC_LEADER))
+
+    monkeypatch.setattr(external_sync, "start_child_async", child.start)
+    monkeypatch.setattr(external_sync, "BEAT_S", 10)
+    monkeypatch.setattr(external_sync, "SILENT_BEATS_MAX", 4)
+    async with in_background(node.sync.service.run(beat)):
+        await asyncio.sleep(150)
+    assert 130 <= child.killed_at <= 140
+    assert len(set(filter(None, holders))) > 1, "the lease is renewed"
+    assert node.sync.service.progress_s > external_sync.POLL_S
+    assert len(asyncio.all_tasks()) == 1

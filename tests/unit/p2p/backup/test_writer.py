@@ -11,13 +11,16 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import InitClusterId
+from p2p.backup import restore as restoring
 from p2p.backup import writer
+from p2p.backup.contents import DataFile
 from p2p.backup.restore import build_new_cluster_state, restore
 from p2p.backup.verify import read_verified_contents, verify_backup
 from p2p.backup.writer import MissingChampionError, write_backup
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.selfplay.shard_merge import merge_folder
+from ringrift_core.storage import TEMP_PREFIX
 from tests.soak.backups import count_games
 from tests.support.builders.cluster_state import digest, single_node
 from tests.support.builders.training_shards import games, shard
@@ -200,3 +203,89 @@ def test_a_backup_without_an_inventory_is_verified_as_far_as_possible(source):
 def test_verify_does_not_create_a_folder(tmp_path):
     assert run_cli("backup", "--verify", tmp_path / "typo").returncode == 2
     assert not (tmp_path / "typo").exists()
+
+
+def test_a_second_backup_counts_what_is_present_and_removes_only_its_own_temporary_files(source):
+    steps = []
+    first = source.back_up(progress=lambda: steps.append(1))
+    assert (first.copied, first.copied_bytes, first.present, len(steps)) == (4, 24, 0, 9)
+    leftovers = [
+        source.target / f"{TEMP_PREFIX}state.json-1",
+        source.copy_holders / f"{TEMP_PREFIX}a.npz-1",
+        source.target / f"{TEMP_PREFIX}notes",
+    ]
+    for path in leftovers:
+        path.touch()
+    assert source.back_up().present == 4
+    assert [path.exists() for path in leftovers] == [False, False, True]
+    (source.target / "inventory.json").write_text("{")
+    assert source.back_up().present == 4
+
+
+def test_a_backup_goes_neither_into_a_data_folder_nor_below_an_unmounted_drive(source):
+    path = NodeFolder(source.target).node_state
+    path.parent.mkdir(parents=True)
+    path.touch()
+    with pytest.raises(RingriftError, match="is the data folder of a node"):
+        source.back_up()
+    source.folder.backup_drives.write_text(f'{{"mount_points": ["{source.target}"]}}')
+    with pytest.raises(StorageError, match="not mounted"):
+        source.back_up()
+
+
+def test_a_drive_that_corrupts_a_copy_fails_the_backup(source, monkeypatch):
+    monkeypatch.setattr("p2p.backup.contents.copy_atomic", lambda _original, copy: copy.write_bytes(b"noise"))
+    with pytest.raises(StorageError, match="check the backup drive"):
+        source.back_up()
+
+
+def test_a_state_that_cannot_be_read_is_not_replaced(source):
+    source.back_up()
+    with unreadable(source.target / "state.json"), pytest.raises(StorageError):
+        source.back_up()
+
+
+def test_each_damaged_index_file_is_named(source):
+    source.back_up()
+    for name in ("records.json", "inventory.json"):
+        (source.target / name).write_text("{")
+        assert f"{name}: damaged" in verify_backup(source.target).problems[0]
+    with pytest.raises(StorageError, match="delete it, then back up every node"):
+        source.back_up()
+    for name in ("state.json", "backup.json"):
+        (source.target / name).write_text("{")
+        with pytest.raises(RingriftError, match=f"{name}: "):
+            verify_backup(source.target)
+
+
+def test_a_restore_reports_its_games_and_never_overwrites_a_node(source, tmp_path):
+    source.back_up()
+    folder = NodeFolder(tmp_path / "new")
+    result = restore(source.target, folder)
+    assert (result.games, result.spent_dollars) == ((GAME,), None)
+    with pytest.raises(RingriftError, match="already holds the data"):
+        restore(source.target, folder)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "message"), [("backup.json", "unmounted or removed"), ("models/*/*.pth", "disappeared")]
+)
+def test_a_drive_that_fails_during_a_restore_leaves_no_state(source, tmp_path, monkeypatch, pattern, message):
+    def verify_and_fail(backup):
+        contents = read_verified_contents(backup)
+        next(backup.glob(pattern)).unlink()
+        return contents
+
+    source.back_up()
+    monkeypatch.setattr(restoring, "read_verified_contents", verify_and_fail)
+    folder = NodeFolder(tmp_path / "new")
+    with pytest.raises(StorageError, match=message):
+        restore(source.target, folder)
+    assert not folder.log.exists()
+
+
+@pytest.mark.parametrize("kind", ["match", "gauntlet"])
+def test_a_result_that_cannot_be_parsed_is_damaged(tmp_path, kind):
+    path = tmp_path / "0123456789abcdef.json"
+    path.write_text("{")
+    assert path.name in DataFile(kind, path, path.name).find_damage()

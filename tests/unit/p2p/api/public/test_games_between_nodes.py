@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from aiohttp import ClientSession
@@ -18,7 +19,9 @@ from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard_io import write_shard
+from tests.support.builders.cluster_state import A, B, selfplay
 from tests.support.builders.played_games import played_games, shard_metadata
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
 from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.unit.jobs.test_gauntlet_job import quick, run_of
 
@@ -158,3 +161,55 @@ def test_positions_that_decided_come_from_the_node_that_has_the_match(tmp_path: 
                 assert answer.status == 404
 
     asyncio.run(run())
+
+
+class NodeWithoutGames(FakeLeader):
+    """Its peers a, b and c are alive. They have matches from the times 5 (a), and 9 and 1 (b)."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        matches = [(node, SimpleNamespace(at=at)) for node, at in [("a", 5), ("b", 9), ("b", 1), ("dead", 20)]]
+        peers = SimpleNamespace(holders_by_digest=lambda _: {A: matches})
+        exchange = SimpleNamespace(peers=peers, calls=self, live_peers=lambda: {"a", "b", "c"})
+        self.client = DirectClient(GameLookupApi(SimpleNamespace(request=self.look_up), exchange, self).handlers)
+
+    async def look_up(self, what, **_arguments):
+        if what == "games":
+            return WorkerHttpResponse(200, b'{"games": [], "next": null}')
+        if what == "live":
+            return WorkerHttpResponse(200, b'{"games": []}')
+        return WorkerHttpResponse(404, b'{"message": "not here", "node": "", "stem": ""}')
+
+
+@in_virtual_time
+async def test_nodes_with_recent_matches_are_queried_first_and_the_page_ends_at_the_newest_cursor(tmp_path):
+    node = NodeWithoutGames(tmp_path)
+    node.loop.force_promote(A)
+    for peer, cursor in [("a", "7_x"), ("b", "3_y")]:
+        node.peer_responses[peer, f"/games?model={A}"] = {"games": [], "next": cursor}
+    assert (await node.client.json("GET /games?model=champion"))["next"] == "7_x"
+    assert [peer for peer, _ in node.asked] == ["b", "a", "c"]
+
+
+@in_virtual_time
+async def test_live_games_are_requested_only_from_live_nodes_that_are_playing(tmp_path):
+    node = NodeWithoutGames(tmp_path)
+    for peer in ("a", "dead"):
+        node.loop.start_job(node.loop.enqueue(selfplay()), peer)
+    node.loop.start_job(node.loop.enqueue_training(), "b")
+    await node.client.json("GET /games/live", sender="a")
+    assert node.asked == []
+    await node.client.json("GET /games/live")
+    assert node.asked == [("a", "/games/live")]
+
+
+@in_virtual_time
+async def test_decisive_positions_are_requested_from_the_node_that_played_the_gauntlet(tmp_path):
+    node = NodeWithoutGames(tmp_path)
+    for peer, net in [("a", A), ("b", B)]:
+        node.loop.node = peer
+        node.loop.add_champion(net)
+    path = f"/models/{B}/against/{A}"
+    await node.client.error(f"GET {path}", status=404, sender="a")
+    await node.client.error(f"GET {path}", status=404)
+    assert node.asked == [("b", path)]

@@ -12,8 +12,11 @@ from managers.report.node_status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, MarkJobStarted
 from managers.state.records.tasks import TrainingOutcome
 from p2p.api.public import logs
+from p2p.api.public.jobs import job_handlers
+from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.transport.client.signed_calls import CallRefusedError
-from tests.support.builders.cluster_state import NODE, StateBuilder, digest, single_node
+from tests.support.builders.cluster_state import NODE, StateBuilder, digest, single_node, training_outcome
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 STREAM = {"Accept": "text/event-stream"}
@@ -205,3 +208,33 @@ def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
         assert (await client.post(path, json={"why": "x"})).status == 400
 
     run_with_client(build_server_parts(FakeFacade(loop)), use)
+
+
+@in_virtual_time
+async def test_a_run_without_points_has_an_empty_curve_only_while_it_is_active(tmp_path):
+    node = FakeLeader(tmp_path)
+    client = DirectClient(job_handlers(node, PeerQueryForwarder("here", node)))
+    job = node.loop.enqueue_training()
+    node.loop.start_job(job)
+    assert "not run any training steps" in await client.error(f"GET /jobs/{job}/curve", status=404)
+    for report, steps in [({}, 100), ({"steps": 40}, 40)]:
+        node.job_activity = {job: JobActivity(report)}
+        assert await client.json(f"GET /jobs/{job}/curve") == {"points": [], "steps": steps}
+
+
+@in_virtual_time
+async def test_the_curve_of_a_run_on_an_unreachable_node_comes_from_the_state(tmp_path):
+    node = FakeLeader(tmp_path)
+    node.loop.node = "peer"
+    jobs = []
+    for number in range(3):
+        points = [{"step": 10 * number, "total": 3, "policy": 2, "value": 1, "learning_rate": 0.1}] if number else []
+        jobs.append(node.loop.enqueue_training(gate=None))
+        outcome = training_outcome(digest(number + 1))
+        node.loop.do(Complete(job=jobs[-1], fence=node.loop.start_job(jobs[-1]), outcome=outcome, curve=points))
+    client = DirectClient(job_handlers(node, PeerQueryForwarder("here", node)))
+    await client.error(f"GET /jobs/{jobs[0]}/curve", status=503)
+    points = (await client.json(f"GET /jobs/{jobs[2]}/curve"))["points"]
+    assert [point["step"] for point in points] == [20, 100]
+    assert points[-1]["loss"]["validation_total"] == 2.5
+    assert node.asked[-1] == ("peer", f"/jobs/{jobs[2]}/curve")
