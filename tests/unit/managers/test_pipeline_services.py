@@ -348,3 +348,26 @@ async def test_a_users_write_fails_quickly_without_a_quorum(host):
     with pytest.raises(StorageError, match="no quorum"):
         await host.build().node.write(commands.HaltAll(by="me", reason=""))
     assert loop_time() <= 3
+
+
+@threadless
+async def test_the_leader_publishes_changes_and_takes_the_jobs_of_a_silent_member(host):
+    async with host.build() as loop:
+        name = host.cluster.enqueue(selfplay())
+        host.cluster.start_job(name, "b")
+        host.cluster.configure({"jobs.lease_seconds": 20})
+        for _ in range(7):
+            await host.skip(3)
+        assert [event["work_id"] for event in host.events("WORK_LOST")] == [name]
+        assert list(loop.node.status.silent_s) == ["b"]
+
+
+@threadless
+async def test_a_node_without_a_quorum_keeps_playing_until_it_stops(host):
+    host.cluster.do(commands.Cancel(job=host.cluster.start_selfplay(), reason=""))
+    async with host.build(frozenset({"OWN_SELFPLAY"})) as loop:
+        host.cluster.write_problem = "no quorum"
+        await asyncio.sleep(REACTION_S)
+        await host.skip(60)
+        assert "playing independently" in loop.node.status.waits["OWN_SELFPLAY"][0].message
+    assert [child.stops for child in host.launcher.children] == [1]

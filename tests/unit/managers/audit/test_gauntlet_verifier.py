@@ -17,17 +17,20 @@ from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, Complete, QueueGauntlet, RequeueJob
+from managers.state.ports import ExitCause
+from managers.state.records.jobs import JobTable
 from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet, write_gauntlet
-from ringrift_core.evaluation.matches.match_file import list_rated_files
+from ringrift_core.evaluation.matches.match_file import list_rated_files, read_rating_exclusions
 from ringrift_core.storage import make_folder
-from tests.support.builders.cluster_state import GAME, A
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, canary, canary_outcome
 from tests.support.builders.settings import build_settings
 from tests.support.system.waiting import until
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.unit.managers.split_gauntlet_state import SplitGauntletState
 from tests.unit.managers.stored_gauntlets import STRONG, WEAK, played, told
+from tests.unit.managers.threadless_loop import settle, threadless
 
 GUEST = "guest.12345678"
 FAULT = "9 of 100 decisions differ from what the named players would choose"
@@ -295,3 +298,57 @@ def test_a_failed_exclusion_of_matches_is_retried_after_a_pause(tmp_path: Path):
     desk.cluster.advance(RETRY_S)
     asyncio.run(desk.evidence._refresh_unrated_matches())
     assert not desk.rated
+
+
+@threadless
+async def test_a_check_that_dies_verifies_nothing_and_leaves_nothing_behind(tmp_path, caplog):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+    assert "verifying" in desk.decided
+    service = asyncio.create_task(desk.evidence.service.run(lambda: None))
+    await settle()
+    (child,) = desk.launcher.children
+    child.order.folder.mkdir(parents=True)
+    child.end(ExitCause.KILLED, "no memory")
+    await asyncio.sleep(0.05)
+    service.cancel()
+
+    assert "verifying" in desk.decided
+    assert "cannot be checked yet: no memory" in caplog.text
+    assert (len(desk.launcher.children), child.stops, child.order.folder.exists()) == (1, 1, False)
+    assert desk.rated == 3
+
+
+@threadless
+async def test_a_gauntlet_against_a_former_champion_is_not_checked(tmp_path):
+    desk = Desk(tmp_path, GUEST)
+    desk.bring_files()
+    assert "verifying" in desk.decided
+    desk.cluster.force_promote("b" * 64)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(desk.evidence.service.run(lambda: None), 0.05)
+    assert not desk.launcher.children
+
+
+@pytest.mark.parametrize("other_member", ["b", GUEST])
+def test_a_forgotten_gauntlet_is_trusted_only_in_a_cluster_without_guests(tmp_path, other_member):
+    cluster = StateBuilder("a")
+    cluster.join(other_member)
+    cluster.train_and_gate(A)
+    cluster.state = cluster.state.model_copy(update={"jobs": JobTable()})
+    NodeFolder(tmp_path).net(A).mkdir(parents=True)
+    verifier = GauntletVerifier(NodeFolder(tmp_path), FakeLauncher(), cluster, Quarantine())
+    blocker = verifier.find_promotion_blocker(cluster.learner(), cluster.learner().nets[A])
+    assert (blocker is not None and blocker.is_final) == (other_member == GUEST)
+
+
+def test_only_the_canaries_of_withdrawn_guests_leave_the_ratings_even_once_the_job_is_forgotten(tmp_path):
+    cluster = StateBuilder(GUEST)
+    cluster.force_promote(A)
+    cluster.complete(cluster.enqueue(canary(A)), canary_outcome())
+    folder = NodeFolder(tmp_path)
+    update_unrated_matches(folder, cluster.state, {"guest.00000002"}, ())
+    assert read_rating_exclusions(folder.results(GAME)) == {}
+    for state in (cluster.state, cluster.state.model_copy(update={"jobs": JobTable()})):
+        update_unrated_matches(folder, state, {GUEST}, ())
+        assert read_rating_exclusions(folder.results(GAME)) == {"c" * 16: GUEST}

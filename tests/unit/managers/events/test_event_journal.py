@@ -22,7 +22,7 @@ from managers.state.commands import CommandEnvelope, CommandPayload, Enqueue, Ha
 from managers.state.records.tasks import SelfplayTask
 from managers.state.reducers.apply_command import apply
 from ringrift_core.errors import RulesError
-from tests.support.builders.cluster_state import GAME, NODE
+from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, selfplay
 from tests.support.system.waiting import DEADLINE_S
 
 BODIES: tuple[CommandPayload, ...] = (
@@ -219,3 +219,22 @@ def test_results_outlast_routine_events_and_the_gap_is_still_told():
     page = journal.after(BEGINNING, 1)
     assert (told(page), page.gap) == ([("MODEL_PROMOTED", (1, 0))], True)
     assert [name for name, _ in told(journal.after(page.next, 10))] == ["DAEMON_STARTED"] * 2
+
+
+@pytest.mark.parametrize(("interruption", "seqs"), [("none", [2, 3]), ("live", [2]), ("snapshot", [2])])
+def test_a_starting_node_catches_up_until_it_goes_live_or_a_snapshot_skips_records(interruption, seqs):
+    def apply_one():
+        before = cluster.state
+        result = cluster.do(Enqueue(task=selfplay(), priority=1))
+        journal.catch_up(before, cluster.state, result)
+
+    cluster = StateBuilder()
+    cluster.join()
+    journal = EventJournal()
+    apply_one()
+    if interruption == "live":
+        assert journal.go_live(2) == EventJournal().go_live(2) == 2
+    elif interruption == "snapshot":
+        cluster.join("b")
+    apply_one()
+    assert [entry.event.seq for entry in journal.latest(9)] == seqs

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -12,8 +13,9 @@ from managers.events.base import DataEventType, Event
 from managers.events.catalog import EloUpdated, LoopResumed, TrainingCompleted
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from tests.support.system.virtual_time import run_virtual
+from tests.unit.managers.threadless_loop import threadless
 
 DONE = DataEventType.TRAINING_COMPLETED
 PAYLOAD = {"config": "square8_2p"}
@@ -607,3 +609,30 @@ def test_the_journal_has_every_event_once_and_before_any_subscriber():
     ours = run(body)
     assert [event.event_id for event in ours.get_recent_events()] == ["a/b1/1", "7.0", "a/b1/2"]
     assert ours.coordinator_stats().delivered == 3
+
+
+@threadless
+async def test_a_handler_keeps_its_other_topics_and_gets_what_threads_published_before_the_start():
+    received = []
+
+    async def handler(event):
+        received.append(event.type.name)
+
+    router = EventRouter("a", "1", lambda: 1.0)
+    spread = []
+    router.spread = spread.append
+    router.subscribe("LOOP_RESUMED", handler)
+    cancel = router.subscribe("LOOP_HALTED", handler)
+    cancel()
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(router.publish, "LOOP_RESUMED")
+        assert isinstance(thread.submit(router.subscribe, "*", print).exception(), PreconditionError)
+    async with router:
+        router.publish_here("LOOP_HALTED", {"reason": "smoke"})
+    assert received == ["LOOP_RESUMED"]
+    assert router.subscribers()[0].name.endswith(".handler")
+
+    (event,) = spread
+    for extra in ({"payload": {}}, {"source": "b"}):
+        with pytest.raises(InvalidArgumentError, match="already contains both"):
+            router.publish(event, **extra)

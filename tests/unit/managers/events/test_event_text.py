@@ -93,3 +93,37 @@ def test_a_filter_takes_what_fits_all_its_parts():
             EventFilter({DataEventType.TRAINING_FAILED}),
         )
     )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "words", "importance"),
+    [
+        ("WORK_FAILED", {"attempts_left": 0}, "will not be retried", "trouble"),
+        ("EVALUATION_COMPLETED", {"passed": False}, "did not pass", "step"),
+        ("EVALUATION_PROGRESS", {"opponent": "random"}, "against random", "step"),
+        ("TRAINING_PROGRESS", {"step": 3}, ": training.", "step"),
+        ("TRAINING_PROGRESS", {"steps": 3}, ": training.", "step"),
+        ("DAEMON_STATUS_CHANGED", {"status": "running", "stalled": True}, "is stalled", "trouble"),
+        ("EXPERIMENT_ENDED", {"outcome": "finished"}, "experiment 7", "outcome"),
+        ("CONDITION_RAISED", {"severity": "warning"}, "a is down", "trouble"),
+    ],
+)
+def test_an_events_fields_decide_its_wording_and_importance(name, fields, words, importance):
+    event = least(DataEventType[name]).model_copy(update=fields)
+    assert words in describe_event(event)
+    assert event_importance(event) == importance
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "is_attributed"),
+    [
+        ("MODEL_PROMOTED", {}, True),
+        ("MODEL_PROMOTED", {"seq": 4}, False),
+        ("MEMORY_PRESSURE", {"node_id": "a"}, True),
+        ("MEMORY_PRESSURE", {"node_id": "b"}, False),
+        ("CONDITION_RAISED", {"summary": "b: too hot."}, False),
+    ],
+)
+def test_a_claim_about_the_cluster_or_another_node_names_its_publisher(name, fields, is_attributed):
+    event = least(DataEventType[name]).model_copy(update={"event_id": "b/boot/1", **fields})
+    assert describe_event(event).startswith("b reports: ") is is_attributed

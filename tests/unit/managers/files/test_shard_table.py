@@ -142,3 +142,22 @@ def test_a_shard_is_found_at_once_on_request_even_if_its_folder_keeps_its_time(f
         put(folder, count)
         os.utime(folder.shards(GAME), (0, 0))
         assert len(asyncio.run(table.list_shards(at_once=True))) == count
+
+
+def test_a_failed_deletion_is_reported_for_a_while_or_until_one_succeeds(tmp_path, monkeypatch):
+    def refuse(_arrays):
+        raise OSError("read-only")
+
+    now = 5000.0
+    put(NodeFolder(tmp_path), 1)
+    table = ShardTable(NodeFolder(tmp_path), lambda: now)
+    refs = table.list_shards_blocking()
+    with monkeypatch.context() as disk:
+        disk.setattr(shard_table, "remove_shard", refuse)
+        assert table.delete(refs) == 0
+        assert table.io_errors == ["old games cannot be deleted: read-only"]
+        now += shard_table.DELETE_ERROR_S
+        assert table.io_errors == []
+        table.delete(refs)
+    assert table.delete(refs) == 1
+    assert table.io_errors == []

@@ -7,15 +7,16 @@ from types import SimpleNamespace
 import pytest
 
 from managers.files.guest_shards import GuestShardLog
-from managers.files.shard_table import ShardTable
+from managers.files.shard_table import OwnShardCounts, ShardTable
 from managers.jobs import game_counts
 from managers.jobs.game_counts import INCOMING_AGE_S, GameCountReporter
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
+from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard_files import LEFTOVER_AGE_S
-from tests.support.builders.cluster_state import GAME, START, A, StateBuilder
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, StateBuilder
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.file_holder import advancing_clock, write_fake_shard
 
@@ -161,3 +162,73 @@ def test_counts_are_reported_sooner_while_the_cluster_waits_for_its_first_net():
     before_s = longest_pause_s()
     cluster.force_promote(A)
     assert longest_pause_s() > 2 * before_s
+
+
+class FakeShards:
+    """An index of games with ten samples and a hundred evaluations each."""
+
+    def __init__(self):
+        self.games = 2
+        self.is_complete = True
+        self.guests = SimpleNamespace(counts_by_guest=lambda _game: {})
+
+    def index_and_count(self, _game, *, is_alone):
+        self.was_alone = is_alone
+        if self.games == "broken":
+            raise StorageError("broken")
+        if self.games == "scanning":
+            return None
+        total = SimpleNamespace(games=self.games, samples=10 * self.games, evaluations=100 * self.games, newest_at=None)
+        return OwnShardCounts(total, 0, self.is_complete)
+
+
+@pytest.mark.parametrize(
+    ("node", "is_complete", "games"), [("a", True, 9), ("a", False, 6), ("guest.00000001", True, 6)]
+)
+def test_games_that_a_complete_index_has_lost_still_count_beneath_new_ones(folder, node, is_complete, games):
+    cluster = StateBuilder(node)
+    cluster.join()
+    cluster.count_games(5, rows=50)
+    shards = FakeShards()
+    shards.is_complete = is_complete
+    counter = GameCountReporter(node, folder, shards)
+    counter.decide_count_updates(cluster.state)
+    shards.games = 6
+    (command,) = counter.decide_count_updates(cluster.state).commands
+    assert command.count == SelfplayCount(games=games, rows=10 * games, evaluations=100 * games)
+
+
+def test_the_error_is_that_of_the_latest_count(folder):
+    shards = FakeShards()
+    counter = GameCountReporter("a", folder, shards)
+    for games, error in (("broken", "broken"), ("scanning", f"{folder.shards(GAME)} is still being scanned"), (2, "")):
+        shards.games = games
+        counter.decide_count_updates(StateBuilder().state)
+        assert counter.error == error
+
+
+def test_an_audited_guest_counts_for_itself_and_pauses_for_each_report_unless_it_is_leaving(folder, monkeypatch):
+    now = 1000
+    monkeypatch.setattr(game_counts, "time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(game_counts, "report_interval_s", lambda _state, _node: 10)
+    folder.shards(OTHER_GAME).mkdir()
+    cluster = StateBuilder("guest.00000001")
+    cluster.join()
+    cluster.join("a")
+    counter = GameCountReporter(cluster.node, folder, FakeShards(), may_count=lambda _guest: True)
+    assert len(counter.decide_count_updates(cluster.state).commands) == 2
+    assert counter.counts_own_games(cluster.state)
+    assert counter.shards.was_alone
+    assert counter.deadline_s == game_counts.DEADLINE_S + 60
+    now += 19
+    assert not counter.is_report_due
+    counter.skip_report_delay()
+    assert counter.is_report_due
+
+
+@pytest.mark.parametrize(("paced_members", "mean_s"), [(10, 20), (45, 45), (400, 200)])
+def test_the_mean_pause_grows_with_the_cluster(monkeypatch, paced_members, mean_s):
+    monkeypatch.setattr(game_counts, "derive_seed", lambda *_: 1 << (game_counts.SEED_BITS - 1))
+    members = range(game_counts.UNPACED_MAX + paced_members)
+    state = SimpleNamespace(members=members, learners={GAME: SimpleNamespace(current=A)}, seq=1)
+    assert game_counts.report_interval_s(state, "a") == mean_s

@@ -6,13 +6,21 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.offline_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, NoQuorumSelfplay
+from managers.jobs.offline_selfplay import (
+    JOB_PREFIX,
+    OFFLINE_MAX_S,
+    RETRY_S,
+    START_DELAY_S,
+    NoQuorumSelfplay,
+    latest_selfplay_task,
+)
 from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
-from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
+from tests.unit.managers.threadless_loop import threadless
 
 TROUBLE = "the raft process has not responded for 11 s"
 
@@ -224,3 +232,53 @@ def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: StateBu
         assert not left.exists()
 
     run(main)
+
+
+def end_selfplay(cluster, task, node="a"):
+    name = cluster.enqueue(task)
+    cluster.start_job(name, node)
+    cluster.do(Cancel(job=name, reason=""))
+
+
+@pytest.mark.parametrize(
+    ("task", "has_current_net", "played"),
+    [(selfplay(), True, ["heuristic"]), (selfplay(model=A), False, [A]), (selfplay(OTHER_GAME), True, [])],
+)
+@threadless
+async def test_only_an_active_game_continues_and_only_a_net_is_replaced_by_one_that_is_here(
+    tmp_path, cluster, task, has_current_net, played
+):
+    cluster.configure({"games": (GAME,)})
+    end_selfplay(cluster, task)
+    end_selfplay(cluster, selfplay(model="random"), "b")
+    cluster.train_net(B)
+    assert latest_selfplay_task(cluster.state, "a") == task
+    if has_current_net:
+        NodeFolder(tmp_path).net(B).mkdir(parents=True)
+    node = Alone(tmp_path, cluster)
+    async with asyncio.TaskGroup() as group:
+        await node.look(group)
+        await node.look(group, after_s=START_DELAY_S)
+        assert [process.job.task.model for process in node.own.processes.values()] == played
+        await node.own.close()
+        assert not list(NodeFolder(tmp_path).jobs.glob("*"))
+
+
+@threadless
+async def test_a_failed_launch_frees_its_gpu_and_a_stuck_process_does_not_block_the_shutdown(tmp_path, cluster, caplog):
+    end_selfplay(cluster, selfplay(model=A).model_copy(update={"games": 8}))
+    node = Alone(tmp_path, cluster)
+    node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
+    node.launcher.full = True
+    node.launcher.stuck = True
+    async with asyncio.TaskGroup() as group:
+        await node.look(group, after_s=OFFLINE_MAX_S)
+        await node.look(group, after_s=START_DELAY_S)
+        node.launcher.full = False
+        await node.look(group, after_s=RETRY_S - 1)
+        assert not node.played
+        await node.look(group, after_s=1)
+        node.child.emit({"event": "device", "device": "cpu"})
+        await node.own.close()
+    assert "granted GPU-a but is running on CPU cores" in caplog.text
+    assert node.manager.gpus.get(node.child.name) is None

@@ -1,10 +1,17 @@
 """The last report of a job becomes its outcome, or the job has failed."""
 
+import json
 from typing import Any
 
 import pytest
 
-from managers.jobs.outcome_parser import RATINGS_MAX, parse_outcome
+from managers.jobs.outcome_parser import (
+    EXPERIMENT_CURVES_MAX,
+    RATINGS_MAX,
+    build_complete_command,
+    fit_to_schema,
+    parse_outcome,
+)
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import (
     CanaryOutcome,
@@ -15,9 +22,13 @@ from managers.state.records.tasks import (
     SelfplayOutcome,
     Task,
     TrainingOutcome,
+    TrialPlayer,
+    TrialTask,
 )
 from ringrift_core.errors import InvariantError
+from ringrift_core.training.run_files.loss_curve import METRICS_FILE
 from tests.support.builders.cluster_state import GAME, HEURISTIC, A, B, selfplay, training
+from tests.unit.managers.threadless_loop import threadless
 
 ROW = {
     "opponent": "heuristic", "sha256": HEURISTIC, "games": 40, "wins": 36, "share": 0.9, "low": 0.8, "high": 1.0,
@@ -121,3 +132,49 @@ def test_the_report_of_another_kind_of_job_is_none_of_this_one(kind):
     for other in set(DONE) - {kind}:
         with pytest.raises(InvariantError):
             parse_outcome(job_of(kind), DONE[other])
+
+
+TRIAL = TrialTask(
+    game=GAME,
+    players=(TrialPlayer(), TrialPlayer()),
+    runs=(training(),) * 2,
+    trials=9,
+    blocks=3,
+    seed=1,
+    experiment=1,
+    number=0,
+)
+
+
+@pytest.fixture
+def run_folder(tmp_path):
+    (tmp_path / METRICS_FILE).write_text(
+        json.dumps({"step": 5, "total": 3, "policy": 2, "value": 1, "learning_rate": 0.1})
+    )
+    return tmp_path
+
+
+@pytest.mark.parametrize(("number", "schema", "curves"), [(0, 3, 2), (0, 2, 0), (EXPERIMENT_CURVES_MAX // 2, 3, 0)])
+@threadless
+async def test_only_the_first_trials_of_an_experiment_store_their_losses(run_folder, number, schema, curves):
+    job = job_of("training").model_copy(update={"task": TRIAL.model_copy(update={"number": number})})
+    command = await build_complete_command(
+        job, {"counts": [[1, 1, 1]], "diverged": [], "runs": [run_folder] * 2}, schema
+    )
+    assert [[point.total for point in curve] for curve in command.outcome.curves] == [[3]] * curves
+
+
+@pytest.mark.parametrize(("kind", "steps"), [("training", [5]), ("gauntlet", [])])
+@threadless
+async def test_only_a_run_is_completed_with_the_losses_beside_its_candidate(run_folder, kind, steps):
+    command = await build_complete_command(job_of(kind), DONE[kind] | {"candidate": run_folder / "candidate.pth"})
+    assert [sample.step for sample in command.curve] == steps
+    assert (await build_complete_command(job_of(kind), DONE[kind])).curve == ()
+
+
+def test_a_gauntlet_keeps_what_its_schema_can_store():
+    gauntlet = outcome("gauntlet", rows=[ROW, ROW | {"opponent": "no_net"}], qualification={"share": 0.25})
+    old = fit_to_schema(gauntlet, 2)
+    new = fit_to_schema(gauntlet, 3)
+    assert (len(old.ratings), len(old.ablations), old.champion_share) == (1, 0, None)
+    assert (len(new.ratings), len(new.ablations), new.champion_share) == (0, 1, 0.25)

@@ -169,3 +169,34 @@ def test_idle_gpus_are_one_line():
 def test_each_broken_gpu_has_a_condition_of_its_own():
     devices = tuple(Gpu(index, "H100", f"GPU-{index}", None, None, trouble="GPU is lost") for index in range(2))
     assert len({condition.key for condition in GpuProblemDetector().find_conditions(GpuSnapshot(devices))}) == 2
+
+
+@pytest.mark.parametrize("missing", ["dev/nvidia0", "dev/nvidiactl"])
+def test_one_missing_device_file_is_enough_to_be_named(tmp_path, missing):
+    (write_driver(tmp_path, 1) / missing).unlink()
+    assert "device files in /dev are missing" in trouble(tmp_path, NO_DRIVER)
+
+
+def test_a_service_with_matching_driver_files_has_no_problem(tmp_path):
+    write_nvml_library(write_driver(tmp_path, 1, restricted=True), "550.54.15")
+    assert trouble(tmp_path, None) == ""
+
+
+def test_an_idle_gpu_is_reported_through_the_next_period_until_its_jobs_end():
+    clock = Clock()
+    detector = GpuProblemDetector(monotonic=clock)
+
+    def poll(after_s, load, jobs=1):
+        clock.now += after_s
+        gpus = GpuSnapshot((Gpu(0, busy_percent=load), Gpu(1, busy_percent=load + 5)))
+        return [condition.value for condition in detector.find_conditions(gpus, GpuJobAllocation({0: jobs, 1: jobs}))]
+
+    assert [poll(0, 0), poll(PERIOD_S, 20), poll(1, 95), poll(1, 0, jobs=0), poll(1, 0)] == [[], [0.1], [0.1], [], []]
+
+
+def test_a_broken_gpu_is_not_also_reported_as_missing(tmp_path):
+    detector = GpuProblemDetector(GpuInventory(tmp_path / "gpus.json", None))
+    assert not list(detector.find_conditions(GpuSnapshot((Gpu(0, "H100", "GPU-a"),))))
+    assert [condition.subject for condition in detector.find_conditions(GpuSnapshot((Gpu(0, trouble="lost"),)))] == [
+        "GPU 0"
+    ]

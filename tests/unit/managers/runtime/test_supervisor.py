@@ -8,8 +8,9 @@ import pytest
 
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, group_into_start_layers
 from managers.runtime.supervisor import ServiceFailedError, Supervisor
-from ringrift_core.errors import RulesError
+from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from tests.support.system.virtual_time import run_virtual
+from tests.unit.managers.threadless_loop import threadless
 
 PLAIN = RestartBudget(restarts_max=3, window_s=100, first_s=1, delay_max_s=10, jitter=0, cooldown_s=500)
 
@@ -347,3 +348,62 @@ def test_an_unknown_name_is_refused():
                     call("JOBS")
 
     run_virtual(main())
+
+
+def failing_once_after(delay_s):
+    """A service that beats and fails in its first run, and is silent in all others."""
+    failures = [OSError("crashed")]
+
+    async def run(beat):
+        if not failures:
+            await asyncio.Event().wait()
+        beat()
+        await asyncio.sleep(delay_s)
+        raise failures.pop()
+
+    return run
+
+
+@threadless
+async def test_a_restart_waits_for_dependencies_and_starts_with_a_fresh_progress_clock():
+    services = [
+        Service("DISK", failing_once_after(1), budget=RestartBudget(first_s=19, jitter=0)),
+        Service(
+            "USER", failing_once_after(2), depends_on=("DISK",), progress_s=2, budget=RestartBudget(first_s=1, jitter=0)
+        ),
+        Service("SLOW", failing_once_after(900), progress_s=100),
+    ]
+    changes = []
+    async with Supervisor(services, np.random.default_rng(0), on_change=changes.append) as supervisor:
+        await asyncio.sleep(10)
+        user = supervisor.status()["USER"]
+        assert (user.state, user.waits_for, user.state_age_s, user.stalled) == ("waiting", ("DISK",), 7, False)
+        await asyncio.sleep(11)
+        user = supervisor.status()["USER"]
+        assert (user.state, user.progress_age_s, user.stalled) == ("running", None, False)
+        await asyncio.sleep(10)
+        assert (changes[-1].name, changes[-1].stalled) == ("USER", True)
+        with pytest.raises(InvalidArgumentError, match="unknown service"):
+            await supervisor.stop("TYPO")
+    assert [status.state for status in changes if status.name == "USER"][-2:] == ["stopping", "stopped"]
+    with pytest.raises(PreconditionError, match="shutdown is in progress"):
+        supervisor.start("USER")
+
+
+@pytest.mark.parametrize(
+    ("cleanup_s", "error"), [(1, "OSError: in cleanup"), (900, "was still running 5 s after it was cancelled")]
+)
+@threadless
+async def test_a_critical_service_that_stops_badly_is_reported_without_failing_the_shutdown(cleanup_s, error):
+    async def run(_beat):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(cleanup_s)
+            raise OSError("in cleanup")
+
+    async with Supervisor(
+        [Service("LOG", run, critical=True, stop_timeout_s=5)], np.random.default_rng(0)
+    ) as supervisor:
+        await asyncio.sleep(1)
+    assert supervisor.status()["LOG"].last_error == error

@@ -10,6 +10,8 @@ from managers.serving import move_workers
 from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
+from tests.unit.managers.serving.fake_worker import FakeWorkers
+from tests.unit.managers.threadless_loop import loop_time, settle, threadless
 
 ECHO = r"""
 import sys
@@ -138,3 +140,62 @@ def test_a_hung_worker_is_replaced_even_if_every_caller_leaves(monkeypatch: pyte
                 await asyncio.sleep(0.01)
 
     with_worker(use)
+
+
+READY = b"0 200 0\n"
+
+
+@pytest.fixture
+def processes(monkeypatch):
+    processes = FakeWorkers()
+    monkeypatch.setattr(move_workers, "open_socket_process", processes.open)
+    return processes
+
+
+@threadless
+async def test_a_nodes_worker_starts_on_request_without_a_gpu_and_ends_only_when_idle(processes, monkeypatch):
+    monkeypatch.setattr(move_workers, "IDLE_S", 2 * move_workers.HANG_S)
+    pool = MoveWorkerPool(1, on_demand=True, command=())
+    service = asyncio.create_task(pool.service.run(lambda: None))
+    await settle()
+    assert not processes
+    with pytest.raises(StorageError, match="still starting"):
+        await pool.request("move", b"")
+    (worker,) = processes
+    assert worker.command == ("cpu", str(move_workers.NODE_NICE), "0")
+    assert worker.variables == {"CUDA_VISIBLE_DEVICES": ""}
+
+    request = asyncio.create_task(pool.request("move", b""))
+    for response in (READY, b"1 200 2\nok"):
+        await settle()
+        worker.respond(response)
+    assert await request == (200, b"ok")
+    await asyncio.sleep(move_workers.HANG_S + 1)
+    assert pool.pids == [1]
+    await asyncio.sleep(move_workers.HANG_S)
+    assert (pool.pids, len(processes), pool.failures) == ([], 1, 0)
+    assert pool.service.stop_timeout_s > move_workers.END_S
+    service.cancel()
+
+
+@threadless
+async def test_a_failed_worker_is_logged_with_its_log_file_and_restarted_after_a_pause(processes, monkeypatch, caplog):
+    monkeypatch.setattr(move_workers, "PAUSE_S", 5)
+    service = asyncio.create_task(MoveWorkerPool(1, log="moves.log").service.run(lambda: None))
+    await settle()
+    processes[0].abort()
+    await asyncio.sleep(4)
+    assert len(processes) == 1
+    await asyncio.sleep(2)
+    assert len(processes) == 2
+    assert "worker 1 has failed; see moves.log" in caplog.text
+    service.cancel()
+
+
+@threadless
+async def test_each_worker_adds_to_the_limit_of_waiting_requests(monkeypatch):
+    monkeypatch.setattr(move_workers, "PENDING_MAX", 2)
+    pool = MoveWorkerPool(2)
+    errors = await asyncio.gather(*(pool.request("move", b"") for _ in range(5)), return_exceptions=True)
+    assert [type(error) for error in errors] == [StorageError] * 4 + [BusyError]
+    assert loop_time() == move_workers.WAIT_S

@@ -6,6 +6,7 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,8 @@ from managers.serving import play_process
 from managers.serving.play_process import PlayProcessClient
 from ringrift_core.errors import StorageError
 from tests.support.system.waiting import DEADLINE_S
+from tests.unit.managers.serving.fake_worker import FakeWorkers
+from tests.unit.managers.threadless_loop import loop_time, settle, threadless
 
 ECHO = """
 import json, os, sys, time
@@ -110,3 +113,54 @@ def test_who_stops_waiting_takes_no_other_answer_away(tmp_path: Path):
             assert json.loads((await play.request("second")).content)[0] == "second"
 
     asyncio.run(run())
+
+
+@pytest.fixture
+def processes(monkeypatch):
+    processes = FakeWorkers()
+    monkeypatch.setattr(play_process, "open_socket_process", processes.open)
+    monkeypatch.setattr(play_process, "time", SimpleNamespace(monotonic=lambda: 1000 + loop_time()))
+    monkeypatch.setattr(play_process, "CHECK_S", 20)
+    return processes
+
+
+@threadless
+async def test_a_process_hangs_only_if_a_single_response_takes_too_long(processes, tmp_path, monkeypatch):
+    monkeypatch.setattr(play_process, "IDLE_S", 1)
+    async with running(tmp_path) as play:
+        requests = asyncio.gather(play.request("games"), play.request("games"))
+        for _ in range(2):
+            await asyncio.sleep(0.7 * play_process.HANG_S)
+            processes[0].respond(b"200 2\nok")
+        assert await requests == [(200, b"ok")] * 2
+        with pytest.raises(StorageError, match="hung"):
+            await play.request("games")
+
+
+@threadless
+async def test_a_game_in_progress_keeps_the_process_longer_than_the_archive_does(processes, tmp_path):
+    async with running(tmp_path) as play:
+        requests = asyncio.gather(play.request("state"), play.request("games"))
+        await settle()
+        processes[0].respond(b"200 0\n" * 2)
+        await requests
+        await asyncio.sleep(2 * play_process.IDLE_S)
+        assert play.pid == 1
+
+
+@threadless
+async def test_requests_fail_at_once_without_a_process_beyond_the_limit_and_at_shutdown(
+    processes, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(play_process, "WAITING_MAX", 1)
+    processes.can_start = False
+    async with running(tmp_path) as play:
+        with pytest.raises(StorageError, match="no memory"):
+            await play.request("games")
+        processes.can_start = True
+        waiting = asyncio.create_task(play.request("games"))
+        await settle()
+        with pytest.raises(StorageError, match="too many"):
+            await play.request("games")
+    with pytest.raises(StorageError, match="shutting down"):
+        await waiting

@@ -18,10 +18,12 @@ from managers.state.commands import (
     RemoveMember,
     ReportSelfplayCount,
     SetAdminToken,
+    SetWithdrawal,
     TakeRole,
     encode,
 )
 from managers.state.records.members import RENTER, NodeTrustOrigin
+from managers.state.records.withdrawals import WithdrawalRecord
 from managers.state.schema import NotFinalizedError
 from managers.state.state_machine import StateMachine
 from managers.state.versioned_codec import decode_command, decode_state, encode_state
@@ -178,3 +180,22 @@ def test_confirming_rentals_only_lowers_the_trust_of_guests_from_schema_1():
 def test_schema_1_refuses_an_invitation_whose_name_would_mean_more_trust():
     with pytest.raises(NotFinalizedError):
         start_cluster(1).do(Invite(node=RENTED, origin=NodeTrustOrigin.INVITED, public_key=KEY, expires_at=2000))
+
+
+def test_members_invitations_and_view_tokens_never_share_a_name():
+    cluster = StateBuilder()
+    token, _ = make_view_token(2e9)
+    cluster.do(token)
+    cluster.join("guest.00000001")
+    cluster.invite("guest.00000002")
+    for name in (token.name, "guest.00000001", "guest.00000002"):
+        cluster.expect_refusal(token.model_copy(update={"name": name}))
+        cluster.expect_refusal(Invite(node=name, origin="invited", public_key="", expires_at=2_000_000_000))
+
+
+def test_only_a_later_decision_replaces_a_withdrawal():
+    cluster = StateBuilder()
+    decisions = [
+        SetWithdrawal(node="guest.00000001", withdrawal=WithdrawalRecord(at=at, reason="")) for at in (5, 4, 6)
+    ]
+    assert [cluster.submit(decision).accepted for decision in decisions] == [True, False, True]
