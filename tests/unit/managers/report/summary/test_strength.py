@@ -4,7 +4,12 @@ from math import comb
 
 import pytest
 
-from managers.report.summary.strength import CURVE_POINTS_MAX, compare_strength
+from managers.report.summary.builder import build_summary
+from managers.report.summary.records import GameSummary
+from managers.report.summary.strength import CURVE_POINTS_MAX, compare_strength, describe_strength_changes
+from managers.report.summary.text import format_summary
+from managers.state.records.learners import NetStatus
+from tests.support.builders.cluster_state import GAME_OF_THREE, OTHER_GAME
 from tests.support.builders.nights import HOUR_S, RATING_GAMES, Night, rating_for_wins
 
 GAME = "hex8_2p"
@@ -107,3 +112,90 @@ def test_a_stronger_champion_never_shows_a_loss_of_elo():
     ratings = night.learners[GAME].ladder_ratings
     ratings[digest] = ratings[digest].model_copy(update={"elo": rating_for_wins(GAME, 98).elo})
     assert (compare(night).change, compare(night).elo_change) == ("stronger", None)
+
+
+def summarize_game(change, then=None, now=None, game=GAME, **fields):
+    """`then` and `now` are wins in 200 games against the bundled net."""
+    results = {name: rating_for_wins(game, wins).vs_bundled for name, wins in (("then", then), ("now", now)) if wins}
+    return GameSummary(
+        game=game,
+        change=change,
+        change_text=change,
+        trend="unclear",
+        trend_text="unclear",
+        dollars=None,
+        **results,
+        **fields,
+    )
+
+
+@pytest.mark.parametrize(
+    ("game", "detail"),
+    [
+        ({"change": "unrated", "new_champions": 2}, "2 new champions."),
+        ({"change": "behind", "now": 40, "new_champions": 1}, "1 new champion."),
+        ({"change": "no_measured_gain", "then": 100, "now": 100, "has_unrated_champion": True}, "No new champions."),
+        ({"change": "weaker", "then": 100, "now": 40}, "went from 50 % to 20 %. The bundled net is still stronger."),
+        (
+            {"change": "stronger", "now": 140, "new_champions": 1, "has_unrated_champion": True},
+            "1 new champion. The latest champion is not rated yet.",
+        ),
+    ],
+)
+def test_a_single_game_is_described_with_its_win_rates_and_caveats(game, detail):
+    assert describe_strength_changes([summarize_game(**game)]).detail.endswith(detail)
+
+
+def test_several_games_are_described_by_their_range_of_gains_and_their_exceptions():
+    games = [
+        summarize_game("stronger", now=120, elo_change=68),
+        summarize_game("stronger", now=140, elo_change=151),
+        summarize_game("weaker", now=40, elo_change=-200, game=OTHER_GAME),
+        summarize_game("unrated", has_unrated_champion=True, game=GAME_OF_THREE),
+    ]
+    assert describe_strength_changes(games).detail == (
+        "The measured gains are about 70 to 150 Elo. No new champions. Weaker than before: square8_2p. "
+        "Below the bundled net: square8_2p. Latest champion not rated yet: square8_3p."
+    )
+    assert describe_strength_changes([summarize_game("no_champion")]).text == "No champion yet for hex8_2p."
+
+
+def test_the_text_has_the_three_answers_and_a_line_for_each_rated_game():
+    night = Night()
+    night.train(GAME, (147,))
+    night.train(OTHER_GAME, ())
+    lines = format_summary(build_summary(night.inputs())).splitlines()
+    assert lines[0].startswith("Strength: 1 of 2 games got stronger.")
+    assert lines[-3:] == [
+        "Wins against the bundled net, with 95 % intervals:",
+        "hex8_2p: 50 % to 70 % (63-76), stronger, still gaining",
+        "square8_2p: 50 % to 50 %, no measured gain, no clear trend",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("then", "now", "change", "elo_change"),
+    [
+        ({}, {"wins": 160, "elo": 1300}, "stronger", 300),
+        ({"bound": "upper"}, {"wins": 160, "elo": 1300}, "stronger", None),
+        ({}, {"wins": 160, "elo": 1300, "bound": "lower"}, "stronger", None),
+        ({}, {"wins": 40, "elo": 700}, "weaker", -300),
+        ({}, {"wins": 40, "elo": 1300}, "weaker", None),
+        ({}, {"wins": 95, "elo": 990}, "no_measured_gain", None),
+        ({}, {"wins": 160, "elo": 1010}, "no_measured_gain", None),
+        ({"wins": 40}, {"wins": 40}, "no_measured_gain", None),
+    ],
+)
+def test_a_change_of_elo_is_shown_only_if_it_is_exact_and_agrees_with_the_match(then, now, change, elo_change):
+    night = Night()
+
+    def crown(hour, wins=100, **fields):
+        rating = rating_for_wins(GAME, wins).model_copy(update={"elo": 1000} | fields)
+        night.crown(GAME, night.add_net(GAME, hour, NetStatus.PROMOTED), hour, "manual", rating)
+
+    crown(-2, wins=10, elo=500)
+    crown(-1, **then)
+    crown(1, **now)
+    comparison = compare_strength(night.learners[GAME], night.start)
+    assert (comparison.change, comparison.elo_change) == (change, elo_change)
+    assert (comparison.new_champions, len(comparison.curve), comparison.is_partial) == (1, 2, False)
