@@ -9,10 +9,12 @@ from managers.deciders.voter_policy import (
     choose_voters,
     describe_voter_shortage,
     find_better_leader,
+    next_single_voter_change,
 )
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
 from managers.state.records.members import LEADER
 from tests.support.builders.cluster_state import StateBuilder
+from tests.unit.managers.deciders.snapshots import make_member, make_state
 
 LONG = REPLACE_AFTER_S + 1
 
@@ -224,3 +226,34 @@ def test_it_says_what_it_waits_for(nodes: str, deaf: str, silent_s: dict[str, fl
     cluster = cluster_of(nodes, deaf=deaf, spot="sz")
     wanted(cluster)
     assert describe_voter_shortage(cluster.state, silent_s) == expected
+
+
+@pytest.mark.parametrize(
+    ("voters", "wanted", "heard", "after"),
+    [
+        ("abcd", "abc", "abcd", "abc"),
+        ("abc", "a", "abc", "ac"),
+        ("abc", "c", "abc", "ac"),
+        ("abc", "abd", "abc", "abc"),
+        ("abc", "abd", "abd", "ab"),
+        ("abc", "abd", "abcd", "abcd"),
+    ],
+)
+def test_voters_change_one_at_a_time_and_the_leader_leaves_last(voters, wanted, heard, after):
+    assert next_single_voter_change(set(voters), set(wanted), set(heard), leader="a") == set(after)
+
+
+@pytest.mark.parametrize(
+    ("other", "voters", "silent_s", "shortage"),
+    [
+        ({}, "", {}, ""),
+        ({}, "", {"c": 30}, "for 3 nodes that can vote; reachable: a, b"),
+        ({"draining": True}, "", {}, "for 3 nodes that can vote; reachable: a"),
+        ({"spot": True}, "abc", {}, ""),
+        ({"spot": True}, "", {}, "for a second node that can vote and is not a spot instance"),
+    ],
+)
+def test_a_shortage_counts_only_nodes_that_could_vote_now(other, voters, silent_s, shortage):
+    others = [make_member(node, raft_address=f"{node}:1", **other) for node in "bc"]
+    state = make_state(make_member(raft_address="a:1"), *others, voters=tuple(voters))
+    assert describe_voter_shortage(state, silent_s) == shortage

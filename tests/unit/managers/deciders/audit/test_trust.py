@@ -2,15 +2,25 @@
 
 import pytest
 
-from managers.deciders.audit.trust import TrustPolicy, is_trusted_net
+from managers.deciders.audit.trust import QUARANTINE_S, Quarantine, TrustPolicy, is_guest_audited_later, is_trusted_net
 from managers.deciders.scheduling.job_dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
+from managers.state.records.members import NodeTrustOrigin
 from managers.state.records.tasks import GauntletOptions, TrainingOutcome
 from p2p.membership.join.guest_tokens import create_join_token
 from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_run,
+    make_state,
+)
 
 OWN, RENTED, INVITED = "own", "guest.12345678", "guest.00345678"
 
@@ -129,3 +139,21 @@ def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(clu
     assert not is_trusted_net(cluster.state, B), "nobody knows it"
     cluster.do(AddNet(game="hex8_2p", sha256=B, size_bytes=1, version=1, parent=None))
     assert is_trusted_net(cluster.state, B)
+
+
+def test_a_fault_during_a_quarantine_doubles_it_and_a_later_one_starts_over():
+    quarantine = Quarantine()
+    lengths = []
+    for now in (10, 20, 3 * QUARANTINE_S):
+        quarantine.record_fault("a", "wrong games", now)
+        lengths.append((quarantine.active_entries(now)["a"].until - now) / QUARANTINE_S)
+    assert lengths == [1, 2, 1]
+
+
+@pytest.mark.parametrize(
+    ("node", "is_later", "is_trusted"), [("a", False, True), (RENTAL_1, True, False), ("guest.00000000", False, False)]
+)
+def test_games_of_rented_machines_count_at_once_but_only_nets_of_own_ones_are_trusted(node, is_later, is_trusted):
+    state = make_state(make_member(node), make_ended_job(make_run(), node), make_learner(make_net(job="j0")))
+    assert is_guest_audited_later(state, node, NodeTrustOrigin.RENTED) == is_later
+    assert is_trusted_net(state, A) == is_trusted

@@ -2,6 +2,7 @@
 
 import pytest
 
+from managers.deciders.learning.evaluation_budget import compute_learning_owed, gauntlet_cooldown_s
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.rating_scheduler import RatingScheduler
 from managers.deciders.learning.shadow_tournament import ShadowTournament
@@ -10,6 +11,8 @@ from managers.report.learning.durations import FallbackDurationModel
 from ringrift_core.config.loading import load_settings
 from tests.support.builders.cluster_state import (
     GAME,
+    OTHER_GAME,
+    START,
     A,
     B,
     C,
@@ -19,6 +22,14 @@ from tests.support.builders.cluster_state import (
     selfplay_outcome,
 )
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    make_ended_job,
+    make_gauntlet,
+    make_member,
+    make_part,
+    make_play,
+    make_state,
+)
 
 GAMES = (GAME, "hex8_3p", "hexagonal_2p")
 HOUR_S = 3600.0
@@ -166,3 +177,21 @@ def test_ratings_with_more_than_two_players_are_shorter_on_shared_cores(game, co
     (command,) = RatingScheduler(build_settings(*GAMES)).decide(cluster.state, cluster.now).commands
     assert command.task.games == games
     assert command.task.quick == (cores < len(GAMES))
+
+
+def test_a_match_is_owed_for_all_its_cores_until_its_learning_jobs_are_forgotten(monkeypatch):
+    configured = build_settings(GAME, OTHER_GAME, evaluation={"time_share": 0.5})
+    jobs = [
+        make_ended_job(make_gauntlet(), took_s=100, ago_s=500, cores=2),
+        make_ended_job(make_play(), ago_s=300),
+        make_ended_job(make_play(), ago_s=200),
+        make_ended_job(make_part(), took_s=5, ago_s=100),
+    ]
+    state = make_state(make_member(cores=1), *jobs)
+    assert compute_learning_owed(state, configured, GAME, START).core_s == 185
+    monkeypatch.setattr("managers.deciders.learning.evaluation_budget.RECENT_JOBS", 2)
+    assert compute_learning_owed(state, configured, GAME, START).core_s == 5
+
+
+def test_the_gauntlet_of_another_game_causes_no_pause():
+    assert gauntlet_cooldown_s(make_state(make_ended_job(make_gauntlet())), OTHER_GAME, 0.5, START) == 0

@@ -6,8 +6,9 @@ from managers.deciders.learning.feedback_loop_controller import FeedbackLoopCont
 from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES
 from managers.state.commands import AddNet, Cancel, Complete, Promote, QueueGauntlet, SuspendAutoRollbacks
 from managers.state.records.learners import NetStatus
-from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
+from tests.support.builders.cluster_state import GAME, START, A, B, C, StateBuilder, gauntlet_outcome
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_gauntlet, make_job, make_learner, make_net, make_state
 
 D = "d" * 64
 
@@ -171,3 +172,16 @@ def test_another_gauntlet_has_another_seed(cluster: StateBuilder):
         seeds |= {body.seed for body in decision.commands if isinstance(body, QueueGauntlet)}
         cluster.do(SuspendAutoRollbacks(game=GAME, reason=reason))
     assert len(seeds) == 2
+
+
+@pytest.mark.parametrize(
+    ("verdict", "reasons"), [("not_passed", ["tested again: its gauntlet failed verification"]), ("promoted", [])]
+)
+def test_a_refuted_verdict_is_replayed_beside_a_dry_run_of_another_net(verdict, reasons):
+    state = make_state(
+        make_learner(make_net(B, status=NetStatus[verdict.upper()]), champions=[A]),
+        make_job(make_gauntlet(C, None, dry_run=True)),
+    )
+    decision = FeedbackLoopController(build_settings(), lambda *_: True).decide(state, START)
+    assert [wait.message for wait in decision.waits] == reasons
+    assert [command.candidate for command in decision.commands] == [B] * len(reasons)

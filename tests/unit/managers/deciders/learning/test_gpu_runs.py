@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning.gpu_runs import RESIZED, has_usable_gpu
+from managers.deciders.learning.gpu_runs import RESIZED, cancel_or_warn_gpuless_runs, has_usable_gpu
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
@@ -11,9 +11,10 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.status_lists import render_wait_row
 from managers.state.commands import Fail, RequeueJob
 from managers.state.records.jobs import JobEndCause
-from tests.support.builders.cluster_state import GAME, training
+from tests.support.builders.cluster_state import GAME, START, training
 from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.learning.test_pacing import LearningState
+from tests.unit.managers.deciders.snapshots import make_job, make_member, make_run, make_state
 
 SETTINGS = build_settings()
 BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
@@ -84,3 +85,13 @@ def test_a_requeued_run_with_fixed_steps_waits_for_a_limited_time(cluster):
     assert assigned(cluster, BROKEN) == []
     cluster.advance(GPU_WAIT_S)
     assert assigned(cluster, BROKEN)
+
+
+@pytest.mark.parametrize(
+    ("sized_for", "gpus", "had_gpu", "warnings"),
+    [("gpu", 0, True, 0), ("cpu", 0, False, 0), ("cpu", 1, False, 1), ("cpu", 0, True, 1)],
+)
+def test_a_started_run_continues_and_is_reported_only_if_it_could_have_had_a_gpu(sized_for, gpus, had_gpu, warnings):
+    state = make_state(make_member(gpus=gpus), make_job(make_run(sized_for=sized_for), "a"))
+    decision = cancel_or_warn_gpuless_runs(state, build_settings(), START, had_gpu=had_gpu)
+    assert (decision.commands, len(decision.waits)) == ((), warnings)

@@ -1,10 +1,11 @@
 """A net that no node can send is not played with and not trained further."""
 
-from managers.deciders.learning.starting_net import lost_net_conditions, replace_lost_nets
+from managers.deciders.learning.starting_net import last_available_net, lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_learner, make_net
 
 
 def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
@@ -29,3 +30,8 @@ def test_without_any_net_the_heuristic_plays_again():
     cluster.train_net(A)
     state = replace_lost_nets(cluster.state, {A})
     assert SelfplayScheduler(build_settings()).build_task(state, GAME).model == "heuristic"
+
+
+def test_a_cycle_of_lost_parents_falls_back_to_the_champion():
+    learner = make_learner(make_net(B, parent=C), make_net(C, parent=B), champions=[A])
+    assert last_available_net(learner, {B, C}) == A

@@ -5,10 +5,15 @@ import pytest
 from managers.deciders.learning.measured_gains import (
     count_plateau_tests,
     find_confirmed_gains,
+    find_gains,
     find_stall_time,
     has_levelled_off,
+    is_stronger,
 )
+from managers.state.records.learners import NetStatus
+from tests.support.builders.cluster_state import NETS, A, B
 from tests.support.builders.learning_history import LearningHistory
+from tests.unit.managers.deciders.snapshots import make_learner, make_net, make_rating
 
 
 @pytest.mark.parametrize(
@@ -68,3 +73,53 @@ def test_promotions_without_rising_ratings_are_a_stall(step_elo, has_stalled):
     for step in range(12):
         history.promote(step * step_elo)
     assert bool(find_stall_time(history.learner, can_grow=False)) == has_stalled
+
+
+@pytest.mark.parametrize(("elos", "gains"), [((1000, 1100, 1110), [B]), ((1000, 1100, 1000, None), [])])
+def test_a_gain_counts_once_and_stays_lost_under_an_unrated_champion(elos, gains):
+    ratings = {net: make_rating(elo) for net, elo in zip(NETS, elos, strict=False) if elo}
+    learner = make_learner(champions=NETS[: len(elos)], how="manual", ladder_ratings=ratings)
+    assert [reign.sha256 for reign in find_gains(learner)] == gains
+
+
+def test_the_gate_confirms_gains_of_nets_that_are_too_weak_for_their_ratings():
+    learner = make_learner(champions=[A, B], ladder_ratings=dict.fromkeys((A, B), make_rating(500, share=0.01)))
+    assert len(find_confirmed_gains(learner)) == 2
+
+
+def test_no_net_is_clearly_stronger_than_a_lower_bound():
+    assert not is_stronger(make_rating(2000), make_rating(1000, bound="lower"))
+
+
+@pytest.mark.parametrize(
+    ("arch", "earlier_samples", "run_samples", "verdict", "expected"),
+    [
+        ("nano", 0, 2_000_000, NetStatus.NOT_PASSED, False),
+        ("2x32", 0, 2_000_000, NetStatus.NOT_PASSED, True),
+        ("nano", 0, 3_000_000, NetStatus.NOT_PASSED, True),
+        ("nano", 10**9, 3_000_000, NetStatus.NOT_PASSED, False),
+        ("nano", 0, 3_000_000, NetStatus.PASSED, False),
+    ],
+)
+def test_a_plateau_takes_more_samples_for_a_larger_net_or_after_longer_training(
+    arch, earlier_samples, run_samples, verdict, expected
+):
+    champion = make_net(B, parent=A, samples_total=earlier_samples)
+    tested = [
+        make_net(
+            net,
+            parent=B,
+            at=1,
+            arch=arch,
+            status=verdict,
+            gauntlet="e" * 16,
+            samples_total=earlier_samples + run_samples,
+        )
+        for net in NETS[2:]
+    ]
+    assert (
+        has_levelled_off(
+            make_learner(make_net(A), champion, *tested, champions=[B]).model_copy(update={"current": NETS[-1]})
+        )
+        == expected
+    )

@@ -11,11 +11,24 @@ from managers.deciders.learning.pacing import (
     StepsAndBatch,
 )
 from managers.state.commands import Complete
+from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.records.tasks import SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_cost import WEIGHT_BYTES, count_parameters
 from tests.support.builders.cluster_state import GAME, INVITED_PREFIX, OTHER_GAME, A, StateBuilder
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_helper,
+    make_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_play,
+    make_run,
+    make_state,
+)
 
 
 class LearningState(StateBuilder):
@@ -302,3 +315,83 @@ def test_many_runs_of_one_game_do_not_hide_the_speed_of_another(cluster: Learnin
     for _ in range(int(RUN_S / NET_S) + 1):
         cluster.run(rows=50_000, between_s=60, took_s=30, samples=64_000)
     assert pace(GAME, OTHER_GAME).learning_speeds(cluster.state).keys() == {GAME, OTHER_GAME}
+
+
+def two_runs(rows_per_s, *, between_s=100, **fields):
+    """Two runs at 10,240 samples per second, between which selfplay had this speed."""
+    first = make_run(steps=800, rows_made=1000, **fields)
+    second = first.model_copy(update={"rows_made": 1000 + between_s * rows_per_s})
+    return [make_ended_job(first, took_s=30, ago_s=between_s + 100), make_ended_job(second, took_s=30, ago_s=100)]
+
+
+def full_search_tuner(*games):
+    return LearningLoopTuner(build_settings(*games, selfplay={"full_share": 1.0}))
+
+
+@pytest.mark.parametrize(("alone_s", "helpers", "speedup"), [(60, 1, 3), (60, 0, 1), (5, 1, 1), (6000, 1, 8)])
+def test_the_speedup_of_a_shared_run_compares_it_with_its_time_alone(alone_s, helpers, speedup):
+    job = make_ended_job(make_run(), took_s=30, queued_at=0, pace=SoloTrainingTime(size="nano", alone_s=alone_s))
+    state = make_state(job, *[make_ended_job(make_helper())] * helpers, make_ended_job(make_run(game=OTHER_GAME)))
+    assert full_search_tuner().learning_speeds(state)[GAME].speedup == pytest.approx(speedup)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "latest", "samples_per_s"), [("gpu", "cpu", 256), ("gpu", "gpu", 1280), ("cpu", "cpu", 1280)]
+)
+def test_the_faster_of_two_runs_counts_unless_the_gpu_was_lost_between_them(earlier, latest, samples_per_s):
+    state = make_state(
+        make_ended_job(make_run(sized_for=earlier), took_s=30, ago_s=200),
+        make_ended_job(make_run(sized_for=latest), took_s=110),
+    )
+    assert full_search_tuner().learning_speeds(state)[GAME].samples_per_s == samples_per_s
+
+
+@pytest.mark.parametrize(("cores", "samples"), [(1, 2_000_000), (8, 51_200)])
+def test_a_young_loop_with_many_cores_skips_a_backlog(cores, samples):
+    state = make_state(make_member(cores=cores), make_learner(make_net(), rows=10**6), *two_runs(1, sized_for="cpu"))
+    size = full_search_tuner().choose_run_size(state, GAME, has_gpu=False)
+    assert size.steps * size.batch == pytest.approx(samples, rel=0.001)
+
+
+@pytest.mark.parametrize(("rows", "batch"), [(250_000, 256), (500_000, 2048)])
+def test_only_a_long_run_gets_the_batch_that_fills_a_group(rows, batch):
+    members = [make_member(node, gpus=1, trusted_address="10.0.0.1") for node in "ab"]
+    state = make_state(*members, make_learner(make_net(), rows=rows), *two_runs(1))
+    grouped = LearningLoopTuner(build_settings(training={"trusted_network": "10.0.0.0/24"}))
+    assert grouped.choose_run_size(state, GAME).batch == batch
+
+
+@pytest.mark.parametrize(("gpus", "sims"), [(2, 32), (4, 16)])
+def test_the_loads_of_games_add_up_only_while_they_take_turns_at_training(gpus, sims):
+    state = make_state(make_member(gpus=gpus), *two_runs(5120), *two_runs(5120, game=OTHER_GAME))
+    assert full_search_tuner(GAME, OTHER_GAME).choose_sims(state, GAME) == sims
+
+
+@pytest.mark.parametrize(("between_s", "sims"), [(100, 16), (300, 32)])
+def test_rented_machines_search_deeper_if_their_samples_would_overflow_the_window(between_s, sims):
+    state = make_state(
+        make_member(RENTAL_1, gpus=1), make_learner(make_net(), rows=250_000), *two_runs(2000, between_s=between_s)
+    )
+    assert full_search_tuner().choose_sims(state, GAME) == sims
+
+
+@pytest.mark.parametrize(
+    ("earlier", "sims"),
+    [(make_play(sims=64), 16), (make_play(sims=32), 64), (make_play(sims=32, model="heuristic"), 16)],
+)
+def test_searches_get_shallower_only_after_a_measurement_at_one_depth(earlier, sims):
+    state = make_state(make_member(gpus=1), *two_runs(10), make_job(earlier, "a"), make_job(make_play(sims=64), "a"))
+    assert full_search_tuner().choose_sims(state, GAME) == sims
+
+
+def test_a_surge_during_a_run_is_attributed_to_the_shallowest_search():
+    """Samples have come four times as fast as training can use them."""
+    jobs = [
+        make_job(make_run(rows_made=10**7), "a", ago_s=40),
+        make_job(make_play(sims=32), "a"),
+        make_job(make_play(sims=64), "a"),
+    ]
+    state = make_state(
+        make_member(gpus=1), make_learner(make_net(), rows=12_048_000), *two_runs(10, sized_for="gpu"), *jobs
+    )
+    assert full_search_tuner().choose_sims(state, GAME) == 128

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.decision import Decision
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionController
+from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionBlocker, PromotionController
 from managers.deciders.learning.training_coordinator import gauntlet_options
 from managers.report.status_lists import render_wait_row
 from managers.runtime.live_settings import LiveSettings
@@ -285,3 +285,16 @@ def test_training_continues_from_a_submitted_net_only_if_it_is_an_adapted_champi
     world.examined(B)
     world.apply_decision(decided(world))
     assert (world.learner().champion, world.learner().current) == (B, current)
+
+
+def test_a_verified_net_is_promoted_while_a_newer_one_waits_unless_a_person_wants_the_newer():
+    world = GauntletState()
+    world.force_promote(A)
+    world.examined(B)
+    world.examined(C)
+    blockers = {C: PromotionBlocker("it is being verified")}
+    controller = PromotionController(LiveSettings(settings()), world.read, lambda _, net: blockers.get(net.sha256))
+    assert [command.candidate for command in controller.decide(world.state, world.now).commands] == [B]
+    controller.requested.add(C)
+    assert why(controller.decide(world.state, world.now)) == "it is being verified"
+    assert not controller.outdated

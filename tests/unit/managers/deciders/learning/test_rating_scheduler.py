@@ -19,7 +19,9 @@ from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from tests.support.builders.cluster_state import (
     GAME,
     GATE,
+    NETS,
     OTHER_GAME,
+    START,
     A,
     B,
     StateBuilder,
@@ -30,6 +32,7 @@ from tests.support.builders.cluster_state import (
 )
 from tests.support.builders.settings import build_settings
 from tests.unit.evaluation.ratings.test_performance import simulate_rating
+from tests.unit.managers.deciders.snapshots import RENTAL_1, make_learner, make_rating, make_state
 
 TOP_ELO = ladder_rungs(GAME)[-1].elo
 ABLATION = AblationResult(opponent="no_net", games=50, wins=50, share=1, low=0.9, high=1, outcome="passed")
@@ -191,3 +194,32 @@ def test_ratings_above_the_ladder_do_not_drift(gains):
     assert abs(errors.mean()) < 25
     assert np.mean(abs(errors) <= [estimate.margin for estimate in ratings]) >= 0.9
     assert sum(estimate.bound is not None for estimate in ratings) <= 10
+
+
+@pytest.mark.parametrize(("how", "only_nets", "count"), [("gate", [A], 1), ("gate", [B], 0), ("manual", [A], 0)])
+def test_a_restricted_pass_rates_only_the_named_nets_that_passed_the_gate(how, only_nets, count):
+    state = make_state(make_learner(champions=[A], how=how))
+    decision = RatingScheduler(build_settings(evaluation={"games": 20, "games_max": 100})).decide(
+        state, START, only_nets
+    )
+    assert [command.task.games for command in decision.commands] == [100] * count
+
+
+@pytest.mark.parametrize(
+    ("gains", "excluded", "links"),
+    [
+        ([50, 90, 60], {}, []),
+        ([110, 90, 120], {}, [90]),
+        ([160, 200, 320], {}, [160, 320]),
+        ([160], {"champions": [A]}, []),
+        ([160], {"blocked": {A: "rolled back"}}, []),
+    ],
+)
+def test_a_link_follows_a_net_that_reached_the_next_step_or_is_far_ahead_itself(gains, excluded, links):
+    top = ladder_rungs(GAME)[-1].elo
+    learner = make_learner(
+        ladder_ratings={net: make_rating(top + gain, node=RENTAL_1) for net, gain in zip(NETS, gains, strict=False)},
+        **excluded,
+    )
+    assert [link.elo - top for link in choose_links(learner)] == links
+    assert choose_links(learner, withdrawn=[RENTAL_1]) == ()

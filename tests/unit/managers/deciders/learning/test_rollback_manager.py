@@ -10,6 +10,7 @@ from managers.state.records.learners import (
     CanaryJobGameCounts,
     ChampionGauntletBaseline,
     Learner,
+    RollbackRecord,
     TimestampedCanaryResults,
 )
 from ringrift_core.config.loading import load_settings
@@ -18,6 +19,7 @@ from ringrift_core.config.settings_sections import RollbackSettings
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
 from tests.support.builders.cluster_state import GAME, NETS, START, add_net_command, digest, single_node
+from tests.unit.managers.deciders.snapshots import make_learner, make_net
 from tests.unit.managers.stored_gauntlets import GauntletState
 
 A, B, C, D, *_ = NETS
@@ -177,3 +179,13 @@ def test_the_history_says_what_both_nets_were_rated_when_they_were_promoted():
     loop.do(RollBack(game=GAME, expected=digest(2), to=digest(1), trigger="auto_elo", reason="weaker"))
     (event,) = get_rollback_history([loop.state.learner(GAME)])
     assert (event.metrics_before, event.metrics_after) == ({"elo": 1450.0}, {"elo": 1410.0})
+
+
+@pytest.mark.parametrize(
+    ("generation", "versions", "expected"), [(4, None, (4, 4)), (0, None, (1, 1)), (4, {A: 7, B: 8}, (8, 7))]
+)
+def test_the_history_prefers_given_versions_and_never_has_version_zero(generation, versions, expected):
+    record = RollbackRecord(from_sha256=B, to_sha256=A, seq=1, at=1, trigger="manual", reason="")
+    learner = make_learner(make_net(A, version=generation), make_net(B, version=generation), rollbacks=(record,))
+    [event] = get_rollback_history([learner], versions)
+    assert (event.from_version, event.to_version, event.reason) == (*expected, "no reason given")

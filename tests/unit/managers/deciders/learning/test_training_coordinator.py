@@ -2,13 +2,14 @@
 
 import pytest
 
-from managers.deciders.learning.training_coordinator import TrainingCoordinator, gauntlet_options
+from managers.deciders.learning.training_coordinator import SAMPLES_PER_GAME, TrainingCoordinator, gauntlet_options
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.records.learners import NetStatus, SelfplayCount
 from managers.state.records.tasks import GauntletOptions, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, training, training_outcome
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_learner, make_member, make_net, make_state
 
 QUICK = {"trigger_threshold_games": 100, "bootstrap_steps": 20, "steps": 10, "batch_size": 128}
 FIRST = {"bootstrap_games": 200}
@@ -334,3 +335,40 @@ def test_a_net_trained_elsewhere_learns_slowly_until_the_window_fills(cluster: S
     second = coordinator().training_task(cluster.state, GAME)
     assert second.parent == B
     assert first.learning_rate == second.learning_rate == pytest.approx(rate)
+
+
+@pytest.mark.parametrize(
+    ("nets", "steps", "gpus", "schema", "device"),
+    [
+        ([make_net()], "auto", 1, 3, "gpu"),
+        ([make_net()], 50, 1, 3, None),
+        ([], "auto", 0, 3, "cpu"),
+        ([], "auto", 0, 1, None),
+    ],
+)
+def test_a_run_names_a_device_if_its_length_assumes_one(nets, steps, gpus, schema, device):
+    state = make_state(make_member(gpus=gpus), make_learner(*nets, rows=10**6), schema=schema)
+    assert TrainingCoordinator(build_settings(training={"steps": steps})).training_task(state, GAME).sized_for == device
+
+
+@pytest.mark.parametrize(("setting", "steps"), [("auto", 400), (900, 900)])
+def test_an_automatic_run_does_not_reach_back_to_outdated_samples(setting, steps):
+    state = make_state(make_learner(make_net(), rows=302_400, outdated_rows=200_000))
+    assert TrainingCoordinator(build_settings(training={"steps": setting})).training_task(state, GAME).steps == steps
+
+
+def test_a_first_run_has_the_requested_size_and_does_not_count_on_lost_samples():
+    planner = TrainingCoordinator(build_settings(training={"bootstrap_steps": 0}))
+    intact = planner.training_task(make_state(make_learner(rows=50_000)), GAME)
+    damaged = planner.training_task(make_state(make_learner(rows=80_000, lost_rows=30_000)), GAME, "micro")
+    assert (damaged.steps, damaged.size) == (intact.steps, "micro")
+
+
+def test_skipped_gauntlets_are_not_queued_with_their_runs():
+    planner = TrainingCoordinator(build_settings(evaluation={"time_share": 1.0}, promotion={"skip_gauntlet": True}))
+    assert planner.training_task(make_state(make_learner(rows=10**6)), GAME).gate is None
+
+
+def test_a_threshold_in_samples_assumes_typical_games_until_there_are_any():
+    planner = TrainingCoordinator(build_settings(training={"trigger_threshold_samples": 100 * SAMPLES_PER_GAME}))
+    assert planner.games_needed_and_new(make_learner(make_net())) == (100, 0)

@@ -3,13 +3,20 @@
 import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.pacing import LearningLoopTuner
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.deciders.learning.young_loop import FIRST_TEST_SAMPLES, YOUNG_SAMPLES
+from managers.deciders.learning.young_loop import (
+    FIRST_TEST_SAMPLES,
+    YOUNG_SAMPLES,
+    choose_deeper_sims,
+    count_samples_until_first_test,
+)
 from managers.report.learning.champion_eta import EtaEstimator, SelfplayRate, predict_milestones
 from managers.report.learning.durations import FallbackDurationModel
 from ringrift_core.config.loading import load_settings
-from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
+from tests.support.builders.cluster_state import GAME, GAME_OF_THREE, OTHER_GAME, A, B, StateBuilder
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_member, make_state
 
 
 def cluster_with_net(samples, *, is_imported=False):
@@ -111,3 +118,25 @@ def test_a_young_net_on_cpus_grows_without_training_on_the_games_of_weaker_nets(
     usual_run = coordinator.training_task(cluster.state, GAME)
     growth_run = coordinator.training_task(cluster.state, GAME, "micro")
     assert (growth_run.steps > usual_run.steps) == is_longer
+
+
+@pytest.mark.parametrize(
+    ("games", "sections", "sims"),
+    [
+        ((GAME,), {}, 64),
+        ((GAME, OTHER_GAME), {}, 32),
+        ((GAME, OTHER_GAME, GAME_OF_THREE), {}, None),
+        (("hexagonal_2p",), {}, None),
+        ((GAME,), {"selfplay": {"sims": 8}}, None),
+        ((GAME,), {"training": {"steps": 100}}, None),
+    ],
+)
+def test_the_depth_follows_the_cores_per_game_unless_a_user_or_the_board_rules_it_out(games, sections, sims):
+    state = make_state(make_member(cores=32))
+    configured = build_settings(*games, **sections)
+    assert choose_deeper_sims(state, configured, games[0]) == sims
+    assert LearningLoopTuner(configured).choose_full_share(state, games[0]) == (1.0 if sims else None)
+
+
+def test_fixed_steps_are_tested_at_once():
+    assert count_samples_until_first_test(make_state(), build_settings(training={"steps": 100}), GAME) == 0

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.learning.pacing import NET_S, YOUNG_NET_S, LearningLoopTuner
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.learning.young_loop import YOUNG_SAMPLES, choose_deeper_sims
-from managers.deciders.scheduling.cpu_trainers import find_dedicated_trainers
+from managers.deciders.scheduling.cpu_trainers import count_idle_cores, find_dedicated_trainers, is_small_cpu_cluster
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
@@ -17,6 +17,16 @@ from managers.state.records.tasks import CanaryTask
 from ringrift_core.training.replay_window.window_size import RECENT_MIN
 from tests.support.builders.cluster_state import GAME, INVITED_PREFIX, OTHER_GAME, A, B, StateBuilder
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    IMPLAUSIBLE_BYTES,
+    make_ended_job,
+    make_gauntlet,
+    make_job,
+    make_member,
+    make_play,
+    make_run,
+    make_state,
+)
 from tests.unit.managers.split_gauntlet_state import ahead
 
 SETTINGS = build_settings(GAME)
@@ -147,3 +157,27 @@ def test_a_young_loop_spends_surplus_cores_on_deeper_searches(cores, games, self
 
 def test_the_slow_games_of_a_large_board_are_not_slowed_further():
     assert choose_deeper_sims(trained_cluster([16]).state, build_settings("square19_2p"), "square19_2p") is None
+
+
+@pytest.mark.parametrize(
+    ("second", "is_small"),
+    [
+        ({}, False),
+        ({"draining": True}, True),
+        ({"memory_bytes": IMPLAUSIBLE_BYTES}, True),
+        ({"cores": 1, "gpus": 1}, False),
+    ],
+)
+def test_a_cluster_is_small_without_a_gpu_and_with_few_working_cores(second, is_small):
+    assert is_small_cpu_cluster(make_state(make_member(cores=2), make_member("b", **second))) == is_small
+
+
+def test_a_new_run_can_have_the_cores_of_selfplay_but_not_those_of_a_match():
+    state = make_state(make_member(cores=8), make_job(make_play(), "a", cores=5), make_job(make_gauntlet(), "a"))
+    assert count_idle_cores(state, build_settings()) == 7
+
+
+def test_a_trainer_is_dedicated_only_if_its_share_of_the_training_cores_fills_it():
+    state = make_state(make_member(), make_member("b", 12), make_ended_job(make_run()))
+    assert find_dedicated_trainers(state, build_settings(GAME)) == {"a"}
+    assert find_dedicated_trainers(state, build_settings(GAME, OTHER_GAME)) == set()

@@ -24,8 +24,19 @@ from managers.state.commands import (
 )
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import GauntletOptions, GauntletPartTask
-from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, gauntlet_outcome, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, gauntlet_outcome, training
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_gauntlet,
+    make_job,
+    make_member,
+    make_part,
+    make_play,
+    make_run,
+    make_state,
+)
 from tests.unit.managers.split_gauntlet_state import PLAYED, SplitGauntletState, ahead
 
 
@@ -188,3 +199,28 @@ def test_scarce_cores_play_parts_only_if_a_person_waits(cores, asked, parent, is
     settings = build_settings(GAME, "hexagonal_2p", "hex8_3p")
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
     assert bool(splitter.decide(cluster.state, cluster.now, {gauntlet: ahead(25)}, {}).commands) == is_split
+
+
+@pytest.mark.parametrize(
+    ("records", "queued", "wait_count"),
+    [
+        ([make_member("b"), make_job(make_run(), "b")], 1, 0),
+        ([make_member("b"), make_job(make_run(), "b", cores=2)], 0, 0),
+        ([make_member("b"), make_job(make_play(game=OTHER_GAME), "b")], 1, 0),
+        ([make_member(RENTAL_1)], 1, 0),
+        ([make_member(RENTAL_1), make_job(make_play(), RENTAL_1)], 1, 0),
+        ([make_member(RENTAL_1), make_job(make_play(game=OTHER_GAME), RENTAL_1)], 0, 0),
+        ([make_member("guest.00000000")], 0, 0),
+        ([make_member("b"), make_ended_job(make_part("other"), "b")], 1, 0),
+        ([make_member("b"), make_ended_job(make_part(), "b", status="failed")], 0, 1),
+        ([make_ended_job(make_part(), "b", status="failed")], 0, 0),
+    ],
+)
+def test_a_part_needs_a_trusted_node_with_a_spare_core_that_is_not_paid_for_another_game(records, queued, wait_count):
+    configured = build_settings(selfplay={"minimum_share_of_cores": 0.5})
+    state = make_state(make_member(), make_job(make_gauntlet(dry_run=True), "a"), *records)
+    decision = GauntletSplitter(configured, SelfplayScheduler(configured)).decide(
+        state, START, {"j0": (PendingChunk(row=0, first=0, last=1),)}, {}
+    )
+    assert (len(decision.commands), len(decision.waits)) == (queued, wait_count)
+    assert count_chunks_by_node(state, state.jobs.get("j0")) == {}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput
 from managers.state.commands import Complete, Drain, Fail, ReportSelfplayCount
 from managers.state.records.jobs import Job
@@ -13,9 +14,21 @@ from tests.support.builders.cluster_state import (
     A,
     B,
     StateBuilder,
+    canary,
     gauntlet_outcome,
     selfplay,
     training,
+)
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_gauntlet,
+    make_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_run,
+    make_state,
 )
 from tests.unit.managers.split_gauntlet_state import PLAYED, SplitGauntletState
 
@@ -146,3 +159,42 @@ def test_without_a_node_nobody_is_selected():
 def test_a_job_that_was_over_at_once_says_nothing_about_speed(cluster: StateBuilder):
     played(cluster, "a", 50, 0.5)
     assert job_throughput(next(iter(cluster.state.jobs.finished.values()))) is None
+
+
+def test_a_score_reflects_failures_busy_cores_and_local_games_or_nets():
+    learner = make_learner(data={"a": SelfplayCount(games=10, rows=10), "b": SelfplayCount(games=30, rows=30)})
+    history = [*[make_ended_job(make_run())] * 3, make_ended_job(make_run(), status="failed")]
+    selector = NodeSelector(make_state(make_member(), learner, *history, make_job(make_gauntlet(), "a")))
+    assert selector.rank_nodes(make_job(make_run()))[0].parts == {
+        "throughput": 1,
+        "reliability": 7 / 8,
+        "free": 0.75,
+        "locality": 0.25,
+    }
+    assert selector.rank_nodes(make_job(make_gauntlet()))[0].parts["locality"] == 0.5
+
+
+def test_speed_is_per_core_and_averaged_over_the_kinds_of_successful_jobs():
+    runs = [make_ended_job(make_run(), "a", cores=2), make_ended_job(make_run(), "b")]
+    matches = [make_ended_job(canary(A), "a"), make_ended_job(canary(A), "b", took_s=1, status="failed")]
+    assert NodeSelector(make_state(*runs, *matches)).speed_of("a") == 0.75
+
+
+@pytest.mark.parametrize(
+    ("node", "other", "best"), [(RENTAL_1, {"draining": True}, None), ("a", {"draining": True}, "a"), ("a", {}, "b")]
+)
+def test_a_quarantined_node_is_used_only_if_it_is_ours_and_the_last_one(node, other, best):
+    state = make_state(make_member(node), make_member("b", **other))
+    selector = NodeSelector(state, trust=TrustPolicy(doubted={node: "wrong games", "gone": "wrong games"}))
+    assert selector.select_best_node(make_job(make_run())) == best
+
+
+@pytest.mark.parametrize(("trainer", "tester"), [("a", "a"), (RENTAL_1, "b")])
+def test_the_only_gpu_tests_its_own_net_unless_it_belongs_to_a_guest(trainer, tester):
+    state = make_state(
+        make_member(trainer, gpus=1),
+        make_member("b"),
+        make_ended_job(make_run(), trainer),
+        make_learner(make_net(B, job="j0")),
+    )
+    assert NodeSelector(state).select_best_node(make_job(make_gauntlet())) == tester

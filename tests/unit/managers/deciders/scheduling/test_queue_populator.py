@@ -4,15 +4,30 @@ from collections.abc import Mapping
 
 import pytest
 
+from managers.deciders.scheduling.job_resources import NET_BYTES
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, RemoveMember
 from managers.state.field_bounds import COUNT_MAX
+from managers.state.records.settings import ClusterSettings
 from managers.state.records.tasks import SelfplayTask
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    IMPLAUSIBLE_BYTES,
+    RENTAL_1,
+    RENTAL_2,
+    make_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_play,
+    make_run,
+    make_state,
+    select_commands,
+)
 
 SECTIONS: Mapping[str, Mapping[str, object]] = {
     "selfplay": {"bootstrap_games": 100},
@@ -254,3 +269,89 @@ def test_a_job_that_has_not_begun_is_not_over(cluster: StateBuilder):
     cluster.do(Assign(job=name, node="a", session=1))
     cluster.advance(1e5)
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {}
+
+
+def populate(state, *games, **selfplay_settings):
+    """The cancelled jobs with their reasons, and the games and cores of the new ones."""
+    configured = build_settings(*games, selfplay=selfplay_settings)
+    decision = QueuePopulator(configured, SelfplayScheduler(configured)).decide(state, START)
+    cancelled = {command.job: command.reason for command in select_commands(decision, Cancel)}
+    return cancelled, [(command.task.game, command.cores) for command in select_commands(decision, Enqueue)]
+
+
+@pytest.mark.parametrize(
+    ("old_job", "sims", "setting", "ends"),
+    [
+        (make_job(make_play(), "a"), 64, "auto", True),
+        (make_job(make_play(), "a"), 32, "auto", False),
+        (make_job(make_play(), "a", ago_s=86_400), 32, "auto", True),
+        (make_job(make_play(), RENTAL_1), 32, "auto", True),
+        (make_job(make_play(sims=32), RENTAL_1), 64, "auto", False),
+        (make_job(make_play(games=5), "a"), 64, "auto", False),
+        (make_job(make_play(), "a"), 64, 64, False),
+    ],
+)
+def test_a_shallower_search_ends_early_only_if_its_games_would_be_wasted(old_job, sims, setting, ends):
+    state = make_state(
+        make_member(old_job.node, gpus=1), make_learner(make_net()), old_job, make_job(make_play(sims=sims))
+    )
+    cancelled, _ = populate(state, sims=setting)
+    assert cancelled == ({"j0": f"selfplay uses {sims} simulations now"} if ends else {})
+
+
+@pytest.mark.parametrize(("changes", "ends"), [({}, False), ({"sims": 24}, True), ({"opening_max": 1}, True)])
+def test_a_changed_setting_restarts_selfplay_but_an_automatic_depth_does_not(changes, ends):
+    records = [make_member(gpus=1), make_learner(make_net())]
+    task = SelfplayScheduler(build_settings()).build_task(make_state(*records), GAME)
+    jobs = [make_job(task, "a"), make_job(task.model_copy(update={"sims": 24}), "a")]
+    cancelled, _ = populate(make_state(*records, *jobs, settings=ClusterSettings()), **changes)
+    assert ("j0" in cancelled) == ends
+
+
+def test_the_heuristic_stops_as_soon_as_there_is_a_net():
+    cancelled, _ = populate(make_state(make_member(), make_learner(make_net()), make_job(selfplay(), "a")))
+    assert cancelled == {"j0": "selfplay has switched to another net"}
+
+
+@pytest.mark.parametrize(
+    ("records", "cancelled", "teams"),
+    [
+        ([], [], {(GAME, 3), (OTHER_GAME, 3)}),
+        ([make_job(selfplay(), RENTAL_1, ago_s=86_400, cores=2)], [], {(GAME, 1), (OTHER_GAME, 3)}),
+        ([make_job(selfplay(), cores=3)], [], {(OTHER_GAME, 3)}),
+        ([make_job(selfplay(), RENTAL_1, cores=3)] * 2, ["j1"], set()),
+        (
+            [make_member("b", draining=True), make_member("c", memory_bytes=IMPLAUSIBLE_BYTES)],
+            [],
+            {(GAME, 3), (OTHER_GAME, 3)},
+        ),
+        (
+            [make_member(RENTAL_1, 6, memory_bytes=2 * NET_BYTES), make_learner(make_net())],
+            [],
+            {(GAME, 1), (OTHER_GAME, 1)},
+        ),
+        (
+            [make_member(RENTAL_2, 1), make_job(selfplay(), RENTAL_1), make_job(selfplay(OTHER_GAME), RENTAL_1)],
+            ["j0"],
+            {(GAME, 1), (OTHER_GAME, 4)},
+        ),
+    ],
+)
+def test_the_cores_of_a_rented_machine_are_divided_evenly_among_its_games(records, cancelled, teams):
+    reasons, queued = populate(make_state(make_member(RENTAL_1, 6), *records), GAME, OTHER_GAME)
+    assert (list(reasons), set(queued)) == (cancelled, teams)
+
+
+@pytest.mark.parametrize(("cores", "queued", "cancelled"), [(1, 2, 0), (1, 3, 3), (4, 3, 0)])
+def test_queued_jobs_without_cores_are_cancelled_only_if_they_are_many_and_the_majority(
+    monkeypatch, cores, queued, cancelled
+):
+    monkeypatch.setattr("managers.deciders.scheduling.queue_populator.SURPLUS_MAX", 2)
+    jobs = [make_job(selfplay(), ago_s=600)] * queued + [make_job(selfplay(), "a")] * cores
+    reasons, _ = populate(make_state(make_member(cores=cores), *jobs))
+    assert list(reasons) == ["j0", "j1", "j2"][:cancelled]
+
+
+def test_selfplay_leaves_room_in_the_queue_for_other_jobs(monkeypatch):
+    monkeypatch.setattr("managers.deciders.scheduling.queue_populator.ACTIVE_MAX", 3)
+    assert populate(make_state(make_member(cores=8), make_job(make_run()))) == ({}, [(GAME, 1)] * 2)

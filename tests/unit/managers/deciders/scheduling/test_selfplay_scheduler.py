@@ -5,15 +5,30 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.scheduling.selfplay_scheduler import SelfplayJobTargets, SelfplayScheduler
+from managers.deciders.scheduling.selfplay_scheduler import (
+    SelfplayJobTargets,
+    SelfplayScheduler,
+    SelfplayShareBalance,
+    assign_games_to_nodes,
+)
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.records.members import Member
 from managers.state.records.tasks import AgentRating, CanaryTask, GauntletOptions, SelfplayOpponent
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.ladder import EXPERT_ELOS
 from tests.support.builders.champion_ratings import rate_champion
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, gauntlet_outcome, selfplay
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_job,
+    make_learner,
+    make_member,
+    make_rating,
+    make_run,
+    make_state,
+)
 
 TWELVE = tuple(f"{board}_{players}p" for board in ("hex8", "hexagonal", "square19", "square8") for players in (2, 3, 4))
 
@@ -326,3 +341,66 @@ def test_a_night_in_which_the_cluster_was_off_does_not_cost_a_game_its_turns():
     cluster.advance(12 * 3600)
     cluster.do(Cancel(job=job, reason="its time is up"))
     assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 40 * 60
+
+
+@pytest.mark.parametrize(("received", "behind"), [((800, 200), "a"), ((950, 50), "b"), ((1, 0), "a")])
+def test_the_next_game_is_the_one_furthest_behind_its_share_and_not_the_one_with_the_least(received, behind):
+    assert (
+        SelfplayShareBalance({"a": 0.9, "b": 0.1}, dict(zip("ab", received, strict=True))).most_underserved() == behind
+    )
+
+
+@pytest.mark.parametrize(("gain", "velocity"), [(-50, 0), (50, 0.5), (500, 1)])
+def test_the_parts_of_a_score_are_scaled_to_their_weights(gain, velocity):
+    configured = build_settings(curriculum={"weight_min": 0.5, "weight_max": 2.5})
+    learner = make_learner(champions=[A, B], ladder_ratings={A: make_rating(1000), B: make_rating(1000 + gain)})
+    parts = SelfplayScheduler(configured).score_components(make_state(learner), GAME, START)
+    weights = configured.scheduler.weights.normalised
+    assert parts["elo_velocity"] == pytest.approx(velocity * weights.elo_velocity)
+    assert parts["curriculum"] == pytest.approx(weights.curriculum / 4)
+
+
+def test_a_game_that_is_short_of_games_gets_the_larger_share():
+    state = make_state(make_learner(rows=10**6), make_job(selfplay("hexagonal_2p"), "a"))
+    balance = SelfplayScheduler(build_settings(GAME, OTHER_GAME)).share_balance(state, START)
+    assert balance.shares[OTHER_GAME] > balance.shares[GAME]
+
+
+@pytest.mark.parametrize(
+    ("member", "unfit", "games"),
+    [({}, (), (GAME,)), ({}, (RENTAL_1,), None), ({"cores": 0}, (), None), ({"draining": True}, (), None)],
+)
+def test_a_working_rental_gets_the_games_that_the_renter_has_not_paused(member, unfit, games):
+    state = make_state(
+        make_member(), make_member(RENTAL_1, **member), make_job(selfplay(), "a"), rental_paused_games=(OTHER_GAME,)
+    )
+    chooser = SelfplayScheduler(build_settings(GAME, OTHER_GAME))
+    assert chooser.assign_games_to_rentals(state, START, unfit).get(RENTAL_1) == games
+    assert chooser.pick_config_per_node(state, START, unfit) == {
+        "a": OTHER_GAME,
+        RENTAL_1: GAME if games else OTHER_GAME,
+    }
+
+
+@pytest.mark.parametrize(("failing", "chosen"), [([OTHER_GAME], GAME), ([GAME, OTHER_GAME], OTHER_GAME)])
+def test_a_failing_game_is_chosen_only_if_all_are_failing(failing, chosen):
+    failures = [make_ended_job(selfplay(game), status="failed") for game in failing]
+    state = make_state(make_member(), make_job(selfplay(), "a"), *failures)
+    assert SelfplayScheduler(build_settings(GAME, OTHER_GAME)).pick_config_per_node(state, START, ()) == {"a": chosen}
+
+
+def test_only_its_own_selfplay_ties_a_machine_to_a_game():
+    state = make_state(
+        make_job(selfplay(OTHER_GAME), "a"),
+        make_job(make_run(), "a"),
+        make_job(selfplay(), "x"),
+        make_job(selfplay(), "y"),
+    )
+    assert assign_games_to_nodes(state, ["a", "b"], {GAME: 0.5, OTHER_GAME: 0.5}) == {"a": (OTHER_GAME,), "b": (GAME,)}
+
+
+def test_the_heuristic_plays_all_its_games_with_the_first_search():
+    chooser = SelfplayScheduler(build_settings(selfplay={"bootstrap_games": 5000, "search_version": 2}))
+    state = make_state(make_learner(rows=50 * 4999))
+    assert not chooser.has_enough_bootstrap_games(state, GAME, START)
+    assert chooser.build_task(state, GAME).search_version == 1

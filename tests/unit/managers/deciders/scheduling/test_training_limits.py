@@ -3,16 +3,28 @@
 import pytest
 
 from managers.deciders.scheduling.training_limits import (
+    active_run_count,
     concurrent_runs_max,
     diloco_group_size,
+    gpu_trainers,
     rank_helper_nodes,
+    trainers_max,
 )
 from managers.state.commands import Drain
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.support.builders.cluster_state import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    INVITED_PREFIX,
+    OTHER_GAME,
+    A,
+    StateBuilder,
+    training,
+    training_outcome,
+)
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import IMPLAUSIBLE_BYTES, make_member, make_state
 
 
 @pytest.mark.parametrize(
@@ -90,3 +102,14 @@ def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
         cluster.join(f"{prefix}{number:06x}", gpus=1, session=CLOCK_SESSION_MIN)
     job = cluster.job(cluster.enqueue(training(parent=A)))
     assert diloco_group_size(cluster.state, build_settings(training={"diloco": True}), job, 9999) == machines
+
+
+@pytest.mark.parametrize(("fields", "count"), [({}, 1), ({"cores": 0}, 0), ({"memory_bytes": IMPLAUSIBLE_BYTES}, 0)])
+def test_a_gpu_trains_only_on_a_credible_machine_with_cores(fields, count):
+    assert len(gpu_trainers(make_state(make_member(gpus=1, **fields)), build_settings())) == count
+
+
+def test_a_run_on_many_gpus_of_each_machine_gets_fewer_machines():
+    state = make_state(make_member(gpus=1), *(make_member(node, gpus=4) for node in "bcdef"))
+    assert [trainers_max(state, build_settings(), devices) for devices in (1, 4)] == [4, 1]
+    assert active_run_count(make_state(), build_settings(GAME, OTHER_GAME)) == 1
