@@ -97,3 +97,23 @@ def test_the_commands_are_there(path):
 def test_checking_what_is_not_there_is_an_error_and_no_verdict(tmp_path: Path):
     with pytest.raises(StorageError, match="no such folder or shard"):
         check_shards([tmp_path / "nowhere"], 0.0, print, move=False, as_json=False)
+
+
+def test_check_moves_nothing_unless_asked_and_reports_every_file(path):
+    bad = path.with_name("f000000000000000.json")
+    bad.write_text("{")
+    path.with_name("alone.npz").touch()
+    report = "\n".join(lines_of(check_shards, [path.parent], 1e12, move=False, as_json=False))
+    samples = json.loads(path.with_suffix(".json").read_text())["counts"]["samples"]
+    assert f"3 games, {samples} samples" in report
+    assert "alone.npz: left over" in report
+    assert "moved to" not in report
+    assert bad.exists()
+    assert lines_of(check_shards, [bad], 0.0, move=True, as_json=False)[1].startswith("  moved to ")
+
+
+@pytest.mark.parametrize("name", ["missing.npz", "notes.txt"])
+def test_a_missing_shard_or_another_file_is_not_checked(tmp_path, name):
+    (tmp_path / "notes.txt").touch()
+    with pytest.raises(StorageError, match="no such folder or shard"):
+        check_shards([tmp_path / name], 0.0, print, move=True, as_json=False)

@@ -4,18 +4,20 @@ import io
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
 
 from ringrift_core.commands import play as play_command
 from ringrift_core.commands.human_player import show_board
-from ringrift_core.commands.play import TerminalGame, make_agents
+from ringrift_core.commands.play import ComputerPlayerAdapter, TerminalGame, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play.lesson_attempt import lesson_start_state
 from ringrift_core.play.lessons import LESSONS, find_lesson
+from tests.support.builders.positions import play, position
 
 
 def session(game: Game, names: list[str], lines: list[str]) -> str:
@@ -187,3 +189,22 @@ def test_the_end_says_who_won_by_what_and_for_whom_the_last_ring_scored():
     shown = session(Game.from_state("hex8_2p", lesson_start_state(find_lesson("aim"))), ["human"], ["1,0"])
     assert "landing on a marker eliminates the top ring, which scores for the mover." in shown
     assert "You win by eliminating 18 rings" in shown
+
+
+def test_a_computer_player_makes_every_decision_of_a_recovery_slide():
+    markers = dict.fromkeys(["-2,0", "-1,0", "0,0", "1,1"], 1)
+    game = play(position("hex8_2p", {"2,-4": "122", "4,-4": "12"}, markers), "NP")
+    ply = "RL1 1,1>1,0 @4,-4"
+    wanted = set(game.ids_of(ply))
+    player = SimpleNamespace(choose=lambda batch, _rows: list(wanted.intersection(batch.legal()[0].tolist())))
+    assert ComputerPlayerAdapter(player).choose(game) == ply
+
+
+def test_a_swap_is_announced_and_files_get_default_names_and_new_folders(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    game = play(Game.start("hex8_2p"), "P 0,0 1", "M 0,0>1,0")
+    shown = session(game, ["human", "human"], ["SW", "save", "svg new/board.svg", "? P"])
+    assert "The players have swapped seats" in shown
+    assert "... and 138 more" in shown
+    assert (tmp_path / "game.json").exists()
+    assert (tmp_path / "new" / "board.svg").exists()

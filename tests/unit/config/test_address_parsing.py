@@ -2,6 +2,7 @@
 
 import pytest
 
+from ringrift_core.config import address_parsing
 from ringrift_core.config.address_parsing import is_in_network
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings, parse_override
@@ -47,3 +48,26 @@ def test_only_addresses_inside_a_network_are_in_it():
     assert is_in_network("10.0.0.5", "10.0.0.0/24")
     assert not is_in_network("10.0.0.5", None)
     assert not any(is_in_network(text, "10.0.0.0/24") for text in ("", "10.0.1.5", "::1", "host", "10.0.0.5:1"))
+
+
+@pytest.mark.parametrize(
+    ("parse", "text", "message"),
+    [
+        (address_parsing.parse_address, "me@node:1", "contains a user name"),
+        (address_parsing.parse_peers, ["me:a,b@node:1"], "contains a user name"),
+        (address_parsing.parse_public_url, "https://me@example.org", "contains a user name"),
+        (address_parsing.parse_public_url, "https://example.org:99999", "is not an address"),
+        (address_parsing.parse_address, ":8770", "is not an address"),
+        (address_parsing.parse_address, "[node]:1", "put IPv6 addresses in brackets"),
+        (address_parsing.parse_listen_host, "[::11", "not an IPv6 address"),
+        (address_parsing.parse_private_network, "172.0.0.0/11", "use a private network"),
+    ],
+)
+def test_a_malformed_address_is_refused_with_its_fault(parse, text, message):
+    with pytest.raises(ValueError, match=message):
+        parse(text)
+
+
+@pytest.mark.parametrize(("text", "address"), [("fd00::1:a", "[fd00::1:a]:8770"), ("fd00::1:18770", "[fd00::1]:18770")])
+def test_an_ipv6_address_needs_no_brackets_if_its_last_group_has_only_one_meaning(text, address):
+    assert address_parsing.parse_address(text, 8770) == address

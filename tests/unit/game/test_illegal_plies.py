@@ -81,3 +81,17 @@ def test_only_the_must_move_stack_may_act():
 
 def test_every_kind_of_ply_has_a_form_and_a_meaning():
     assert set(PLY_PATTERNS) == set(PLY_MEANINGS)
+
+
+@pytest.mark.parametrize(
+    ("ply", "reason"),
+    [
+        ("C 1,1*2,1>3,1", "must land at least 3 cells away"),
+        ("C 1,1*2,1>4,1", "4,1 is in the way"),
+        ("C 1,1*2,1>3,2", "in a straight line"),
+    ],
+)
+def test_the_broken_capture_rule_is_named(ply, reason):
+    game = play(position("square8_2p", {"1,1": "111", "2,1": "2", "4,1": "2", "1,2": "2"}), "NP")
+    with pytest.raises(RulesError, match=reason):
+        game.play(ply)

@@ -8,7 +8,9 @@ import pytest
 from ringrift_core.game import Game
 from ringrift_core.game.illegal_plies import PLY_MEANINGS
 from ringrift_core.game.ply_descriptions import describe_gains, describe_ply, turn_prompt
-from tests.support.builders.positions import position
+from ringrift_core.play.lesson_attempt import LessonAttempt
+from ringrift_core.play.lessons import find_lesson
+from tests.support.builders.positions import play, position
 
 
 def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_something():
@@ -71,3 +73,31 @@ def test_words_name_the_stack_as_it_was_before_the_ply():
     assert describe_ply(board, row, "P 1,1 1") == "places a ring on 1,1"
     assert describe_ply(board, row, "T 1,1") == "claims the cell 1,1"
     assert describe_ply(board, row, "L 1,1 1,2 1,3 1,4") == "turns the line of 4 markers from 1,1 to 1,4 into territory"
+
+
+def test_the_prompt_offers_what_each_step_of_the_first_turns_allows():
+    game = Game.start("hex8_2p")
+    steps = {
+        (): "one ring on any stack.",
+        ("P 0,0 1",): "Move the stack on 0,0",
+        ("M 0,0>1,0", "NL", "NT"): "or swap sides.",
+        ("P 2,2 1", "M 2,2>1,2"): "Capture with the stack that just moved",
+        ("SC", "NL", "NT"): "or place nothing.",
+        ("SP",): "Move a stack in a straight line",
+    }
+    for plies, words in steps.items():
+        play(game, *plies)
+        assert words in turn_prompt(game, game.legal_plies())
+
+
+@pytest.mark.parametrize(
+    ("lesson", "plies", "words"),
+    [
+        ("long-line", ["O1 -2,0 -1,0 0,0 1,0 2,0"], "pay for the line"),
+        ("score", [], "pay for the region: it loses all rings of your colour on top"),
+        ("recovery", [], "Slide one of your markers"),
+    ],
+)
+def test_the_prompt_explains_payments_and_recovery(lesson, plies, words):
+    game = play(LessonAttempt(find_lesson(lesson)).replay.game, *plies)
+    assert words in turn_prompt(game, game.legal_plies())

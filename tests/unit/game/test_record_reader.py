@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game import record_reader as record_file
 from ringrift_core.game.record_reader import extract_plies, parse_header, read_records
@@ -116,3 +116,28 @@ def test_numbers_and_names_of_other_programs_mean_the_same(head):
     }
     assert parse_header(head | {"init": position}).start_state == position | {"m": {"1,0": 2}, "h": [1, 2], "p": 1}
     assert extract_plies({"plies": [{"l": ["SP", "NP"], "i": "1"}]}) == ["NP"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"bd": 8}, "but has bd 8, n 2$"),
+        ({"n": 2.5}, "but has bd 'hex8', n 2.5"),
+        ({"sw": 2}, "sw 2"),
+        ({"init": []}, "init .* must be a JSON object"),
+        ({"L": "four"}, "must be an integer"),
+        ({"plies": "NP"}, "must be a list"),
+        ({"plies": [{"i": 0}]}, "ply 1: must be a ply string"),
+        ({"plies": [{"l": ["NP"]}]}, "ply 1: must be a ply string"),
+        ({"plies": [{"l": ["NP"], "i": 1}]}, "ply 1: invalid index"),
+        ({"sw": 1, "init": {"h": [18, 18], "e": [0, 0], "t": [0, 0]}}, "sw must be 0"),
+    ],
+)
+def test_a_field_of_the_wrong_form_is_named(changes, message):
+    with pytest.raises(RulesError, match=message):
+        Game.from_json({"bd": "hex8", "n": 2, "plies": []} | changes)
+
+
+def test_a_missing_file_is_an_error_rather_than_a_file_without_games(tmp_path):
+    with pytest.raises(StorageError, match="does not exist"):
+        list(read_records(tmp_path / "games.jsonl"))

@@ -595,3 +595,30 @@ def test_the_registry_is_imported_without_torch():
     program = "import sys, ringrift_core.registry; print(sorted(n for n in ('torch', 'asyncio') if n in sys.modules))"
     done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True)
     assert "torch" not in json.loads(done.stdout.replace("'", '"'))
+
+
+def test_a_registered_net_is_not_accepted_again_for_another_game(filled, nets):
+    other = ConfigKey("hex8", 3)
+    with pytest.raises(StorageError, match="for hex8_2p, not hex8_3p"):
+        filled.register(nets[0].path, NOW, key=other)
+    with pytest.raises(RulesError, match="for hex8_2p, not hex8_3p"):
+        filled.register_read(nets[0].path, NOW, other, lambda _digest: True)
+
+
+def test_a_damaged_file_is_not_served_and_is_restored_by_receiving_the_net_again(filled, nets):
+    net = nets[2]
+    filled.files.blob_path(net.sha256).write_bytes(b"damaged")
+    with pytest.raises(StorageError, match="does not match the digest"):
+        filled.content(net.sha256)
+    assert filled.register_read(net.path, NOW, KEY, lambda _digest: False).version == 3
+    assert filled.content(net.sha256) == net.path.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("digest", "reason"),
+    [("a" * 63, REASON), ("x" * 64, REASON), ("a" * 64, " "), ("a" * 64, "x" * 1001)],
+    ids=["short digest", "not hex", "blank reason", "long reason"],
+)
+def test_a_block_needs_a_whole_digest_and_a_reason(registry, digest, reason):
+    with pytest.raises(RulesError, match=r"64 hex digits|provide a reason"):
+        registry.block(digest, reason, NOW)

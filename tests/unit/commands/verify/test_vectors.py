@@ -230,3 +230,72 @@ def test_a_folder_without_vectors_is_refused(tmp_path):
         verify_vectors([tmp_path], print)
     with pytest.raises(StorageError, match="file or folder does not exist"):
         verify_vectors([tmp_path / "nowhere"], print)
+
+
+def vector_of(phase, move, assertions):
+    """The position of CAPTURE, where seat 1 has already eliminated three rings."""
+    vector = copy.deepcopy(CAPTURE)
+    vector["input"]["state"]["currentPhase"] = phase
+    vector["input"]["state"]["players"][0]["eliminatedRings"] = 3
+    vector["input"]["move"] = move
+    vector["expectedOutput"]["assertions"] = assertions
+    return vector
+
+
+PAYMENT = {"type": "eliminate_rings_from_stack", "to": "0,0"}
+CLAIM = {"type": "choose_territory_option", "disconnectedRegions": [{"spaces": ["1,0", "2,0"]}]}
+
+
+@pytest.mark.parametrize(
+    ("phase", "move", "assertions", "is_legal"),
+    [
+        ("line_processing", PAYMENT, {"extractionCount": 1, "gameStatus": "active"}, True),
+        ("territory_processing", PAYMENT, {"extractionCount": 2}, True),
+        ("territory_processing", PAYMENT | {"eliminationContext": "recovery"}, {"extractionCount": 1}, True),
+        ("forced_elimination", PAYMENT, {"stackCount": 1}, True),
+        ("movement", PAYMENT, {"stackCount": 1}, False),
+        ("territory_processing", CLAIM, {"player1TerritorySpaces": 2, "stackCount": 1}, False),
+        ("capture", CAPTURE["input"]["move"], {"markersCreated": 1}, True),
+    ],
+)
+def test_each_kind_of_move_has_its_effect_whether_or_not_it_is_legal(tmp_path, phase, move, assertions, is_legal):
+    code, lines = run(tmp_path, vector_of(phase, move, assertions), "immediate")
+    assert (code, len(lines)) == (0, 2), lines
+    assert ("illegal moves" not in lines[0]) == is_legal
+
+
+@pytest.mark.parametrize(
+    ("move", "message"),
+    [
+        ({"type": "fly"}, "unknown move type"),
+        ({"type": "recovery_slide", "from": "-1,0", "to": "-2,0"}, "no legal ply begins with RL1 -1,0>-2,0"),
+        (PAYMENT | {"to": "1,0"}, "does not control a stack on 1,0"),
+        ({"type": "overtaking_capture", "from": "1,0", "captureTarget": "0,0", "to": "-2,0"}, "does not start from"),
+    ],
+)
+def test_a_move_that_cannot_be_applied_is_a_mismatch(tmp_path, move, message):
+    code, lines = run(tmp_path, vector_of("movement", move, {}))
+    assert code == 1
+    assert message in lines[1]
+
+
+@pytest.mark.parametrize(("skip", "counts"), [(True, "skipped=1 mismatches=0"), (False, "skipped=0 mismatches=1")])
+def test_an_impossible_position_is_skipped_only_if_the_vector_says_so(tmp_path, skip, counts):
+    vector = copy.deepcopy(CAPTURE) | {"skip": skip}
+    vector["input"]["state"]["currentPlayer"] = 3
+    assert run(tmp_path, vector)[1][-1].endswith(counts)
+
+
+def test_the_bookkeeping_finishes_an_open_chain(tmp_path):
+    vector = vector_of("movement", CAPTURE["input"]["move"], {"stackCount": 1, "currentPlayer": 2})
+    vector["input"]["state"]["board"]["stacks"]["3,-1,-2"] = {"rings": [2]}
+    assert run(tmp_path, vector, "after-bookkeeping")[0] == 0
+
+
+def test_only_the_first_mismatch_of_all_files_is_printed(tmp_path):
+    for name in "ab":
+        (tmp_path / f"{name}.vectors.json").write_text(json.dumps({"vectors": [{"id": "one"}, {"id": "two"}]}))
+    lines = []
+    verify_vectors([tmp_path], lines.append)
+    (mismatch,) = (line for line in lines if line.startswith("first mismatch"))
+    assert "a.vectors.json: one:" in mismatch

@@ -67,3 +67,29 @@ def test_a_machine_that_is_switched_off_is_skipped(tmp_path, switch):
 def test_an_unknown_status_is_named(tmp_path):
     (warning,) = read(tmp_path, "hosts: {a: {}, b: {status: online}}").migration.warnings
     assert "'b' has the unknown status 'online'" in warning
+
+
+@pytest.mark.parametrize("text", ["vast_hosts: {a: {status: active}}", "hosts: {a: {status: active, role: x}}"])
+def test_active_means_ready_in_a_file_of_the_original_service(tmp_path, text):
+    assert read(tmp_path, text).migration.mapped["status active"] == "ready"
+
+
+def test_empty_fields_are_left_out_and_a_user_is_split_from_its_host(tmp_path):
+    text = "hosts: {a: {ssh_host: '', tailscale_ip: vpn, user: '', status: null}, b: {ssh_host: me@lab}}"
+    file = read(tmp_path, text)
+    assert [(host.ssh_host, host.ssh_user) for host in file.hosts] == [("vpn", None), ("lab", "me")]
+    assert file.migration.mapped == {"tailscale_ip": "address", "USER@ in ssh_host": "ssh_user"}
+    assert file.ignored_entries == ()
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("hosts: {a: {}}\nvast_hosts: {a: {}}", "'a' is listed twice"),
+        ("hosts: {a: {role: x, gpu: x, cpus: 1}}\nvast_host: {b: {}}", "unknown section 'vast_host'"),
+        ("hosts: {a: {}, b: {status: TRUE}}", "status is 'TRUE'"),
+    ],
+)
+def test_a_mistake_that_would_silently_drop_a_machine_is_an_error(tmp_path, text, message):
+    with pytest.raises(ConfigError, match=message):
+        read(tmp_path, text)

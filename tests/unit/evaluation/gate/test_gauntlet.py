@@ -20,7 +20,9 @@ from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.gate.verification import check_gauntlet
+from ringrift_core.evaluation.matches import series
 from ringrift_core.evaluation.matches.match_file import read_match, read_rated_matches
+from ringrift_core.evaluation.matches.runner import MatchGameRecord, MatchResult
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
@@ -224,3 +226,22 @@ def test_results_that_cannot_be_are_refused(tmp_path: Path):
     for changes, says in lies:
         with pytest.raises((ValidationError, RulesError), match=says):
             GauntletResult.model_validate({**form, **changes})
+
+
+def win_every_game(key, _players, openings, *_hooks):
+    games = [
+        MatchGameRecord(0, (1, 2), "ring", 1, opening.number, rotation, ())
+        for opening in openings
+        for rotation in (0, 1)
+    ]
+    return MatchResult(str(key), ("candidate", "opponent"), tuple(games))
+
+
+def test_a_candidate_that_wins_every_game_still_plays_the_minimum_against_each_opponent(tmp_path, monkeypatch):
+    monkeypatch.setattr(series, "play_match", win_every_game)
+    runner = GameGauntlet(HEX, GauntletSettings(games=100, games_max=200, thresholds=EASY), tmp_path)
+    opponents = [GauntletOpponent(OpponentRole.CHAMPION, weak("1")), GauntletOpponent(OpponentRole.RANDOM, weak())]
+    progress = []
+    result = runner.run(strong(), opponents, NOW, progress.append)
+    assert result.reason == "passed against random, champion"
+    assert [(step.games, step.wins, step.cap) for step in progress] == [(64, 64, 200), (100, 100, 200)] * 2

@@ -1,6 +1,7 @@
 """Matches in which both nets have the same time: the slower one searches less."""
 
 from itertools import cycle
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -168,3 +169,22 @@ def test_a_clear_contest_ends_early(monkeypatch, names):
     )
     assert result.games in {40, 80}
     assert (result.share >= size_comparison.significant_win_rate(2, result.games)) is (names[0] == "heuristic")
+
+
+def test_the_significant_win_rate_rises_with_the_design_effect():
+    """With four players, 300 independent games have a standard error of 2.5 points."""
+    assert size_comparison.significant_win_rate(4, 300, z=2) == pytest.approx(0.30)
+    assert size_comparison.significant_win_rate(4, 300, effect=4, z=2) == pytest.approx(0.35)
+
+
+@pytest.mark.parametrize(("wins", "games"), [(0, 50), (1, 200), (2, 50)])
+def test_only_a_close_contest_plays_all_its_stages(monkeypatch, wins, games):
+    def play_match(_key, players, openings, _beat):
+        assert [player.name for player in players] == ["large:64", "small:128"]
+        return SimpleNamespace(blocks=lambda: np.bincount([wins] * len(openings), minlength=3))
+
+    monkeypatch.setattr(size_comparison, "play_match", play_match)
+    monkeypatch.setattr(size_comparison, "equal_time_sims", lambda *_: (64, 128))
+    nets = [judge(name, UniformEvaluator()) for name in ("large", "small")]
+    result = play_equal_time(KEY, *nets, 200, 1, lambda: None, stages=(0.25, 0.5, 1))
+    assert (result.share, result.games) == (wins / 2, games)

@@ -96,3 +96,13 @@ def test_tournaments_of_nobody_or_of_no_games_are_errors():
         TournamentSpec(HEX2, entrants(HEX2, "random"), 2, 1)
     with pytest.raises(RulesError, match="given twice"):
         TournamentSpec(HEX2, entrants(HEX2, "random", "random"), 2, 1)
+
+
+def test_a_repeated_tournament_reports_that_no_game_was_missing(tmp_path):
+    tournament = TournamentSpec(HEX2, entrants(HEX2, "random", "greedy"), 2, 1)
+    lines = []
+    played = [
+        play_tournament(tournament, tmp_path, lambda: datetime(2026, 1, 1, tzinfo=UTC), lines.append) for _ in range(2)
+    ]
+    assert played == [2, 0]
+    assert [line.partition(": ")[2] for line in lines] == ["2 games played", "0 games played"]

@@ -67,3 +67,13 @@ def test_numbers_are_short(value, text):
 
 def test_a_scale_may_run_upwards():
     assert AxisScale(0, 1, 300, 100).to_px(0.25) == 250
+
+
+@pytest.mark.parametrize(("high", "ticks"), [(500, [10, 20, 50, 100, 200, 500]), (10_000, [10, 100, 1000, 10_000])])
+def test_a_logarithmic_axis_over_many_decades_marks_only_powers_of_ten(high, ticks):
+    assert axis_from_zero([10, high], 0, 100).ticks() == ticks
+
+
+def test_padding_is_a_share_of_the_range():
+    axis = padded_axis([1000, 1200], 0, 100, 0.1)
+    assert (axis.low, axis.high) == (980, 1220)

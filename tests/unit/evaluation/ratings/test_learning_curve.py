@@ -3,14 +3,14 @@
 import json
 import xml.etree.ElementTree as ET
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import combinations, pairwise
 
 import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.confidence_intervals import block_win_rate_interval
 from ringrift_core.evaluation.matches.match_file import MatchAgent, StoredMatch
-from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
+from ringrift_core.evaluation.ratings.curve_svg import ELO_PX, LEFT_PX, RIGHT_PX, SHARES_PX, render_curve_svg
 from ringrift_core.evaluation.ratings.joint_fit import AnchorConnectivity
 from ringrift_core.evaluation.ratings.learning_curve import (
     RANDOM,
@@ -253,3 +253,39 @@ def test_only_games_of_one_net_against_copies_count_as_a_share():
 
 def test_random_is_known_by_what_it_does():
     assert RANDOM_PLAYER.id == RANDOM
+
+
+def text_box(text):
+    """Left, right and baseline of a label, at about half its font size per letter."""
+    width = 0.5 * float(text.get("font-size")) * len(text.text)
+    left = float(text.get("x")) - width * {None: 0, "middle": 0.5, "end": 1}[text.get("text-anchor")]
+    return left, left + width, float(text.get("y"))
+
+
+def test_labels_cover_neither_each_other_nor_the_panels():
+    matches = [*three_nets(), meeting(net(4, version=4), HEURISTIC, 10, 10)]
+    root = ET.fromstring(render_curve_svg(curve(matches)))
+    texts = [text for text in root.iter(f"{SVG}text") if text.get("x")]
+    boxes = [text_box(text) for text in texts]
+    for (left, right, y), (other_left, other_right, other_y) in combinations(boxes, 2):
+        assert right <= other_left or other_right <= left or abs(y - other_y) >= 12
+    for top, bottom in (SHARES_PX, ELO_PX):
+        assert not [y for left, right, y in boxes if top < y < bottom and right > LEFT_PX and left < RIGHT_PX]
+    assert all(LEFT_PX < x < RIGHT_PX for x, *_ in marks(root, "elo"))
+    assert [text.text for text in texts[2:5]] == [
+        "against random, 100 games per net",
+        "against heuristic-v1, 10 to 100 games per net",
+        "needed to pass the gate",
+    ]
+
+
+def test_each_series_has_its_own_shape_and_a_line_through_its_points():
+    root = ET.fromstring(render_curve_svg(curve(three_nets())))
+    for css, shape in (("random", "circle"), ("heuristic", "rect"), ("elo", "path")):
+        series = root.find(f"{SVG}g[@class='{css}'][{SVG}polyline]")
+        assert len(series.findall(f"{SVG}g/{SVG}{shape}[@class='mark']")) == 3
+        points = [coordinate for x, y, *_ in marks(root, css) for coordinate in (x, y)]
+        assert numbers(series.find(f"{SVG}polyline").get("points")) == pytest.approx(points, abs=0.2)
+    level = root.find(f"{SVG}g[@class='heuristic']/{SVG}line[@class='level']")
+    assert float(level.get("y1")) == pytest.approx(height_of(root, 1, 1200), abs=0.2)
+    assert "logarithmic" not in "".join(root.itertext())

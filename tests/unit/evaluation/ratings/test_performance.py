@@ -57,3 +57,14 @@ def test_the_error_and_the_bound_of_an_opponent_carry_over():
     linked = performance_rating([Score(EloEstimate(elo=2500, margin=90, bound="lower"), [25, 50, 25])])
     assert (linked.elo, linked.bound) == (2500, "lower")
     assert linked.margin == pytest.approx(np.hypot(exact.margin, 90), abs=0.1)
+
+
+@pytest.mark.parametrize(("blocks", "bound"), [([0, 0, 1], "lower"), ([1, 0, 0], "upper")])
+def test_even_two_games_with_the_same_winner_give_only_a_bound(blocks, bound):
+    assert performance_rating([Score(RUNGS["2000"], blocks)]).bound == bound
+
+
+@pytest.mark.parametrize(("quick", "opponents"), [(True, ["2000"]), (False, ["2000", "2200"])])
+def test_a_quick_rating_saves_opponents_but_not_games(quick, opponents):
+    _, counts = simulate_rating(2100, np.random.default_rng(1), quick=quick)
+    assert {name: 2 * blocks.sum() for name, blocks in counts.items()} == dict.fromkeys(opponents, 192)

@@ -9,12 +9,16 @@ from benchmarks.web_game_matches import RunningGame, ServedContestant, list_winn
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.serving.evaluator_cache import EvaluatorCache
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
+from ringrift_core.serving.web_game import turn_planner
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.request_schemas import WebCallerKind
 from ringrift_core.serving.web_game.safe_moves import list_accepted_moves
 from ringrift_core.serving.web_game.tier_player import TierPlayer
 from ringrift_core.serving.web_game.turn_planner import LATE_SEARCHES_MAX, SEARCHES_MAX, TurnPlanner
+from tests.support.builders import positions
 
 # Games of square8_2p. In each, the best turn by our rules cannot be played online.
 TRAPS = {
@@ -102,3 +106,51 @@ def test_few_alternatives_are_tried_after_the_deadline(player, monkeypatch):
     steps = choose_online(replace(player, deadline=0), build_position(TRAPS["forced capture"]))
     run_concurrently([record_queries(steps, queries)])
     assert LATE_SEARCHES_MAX < len(queries) < SEARCHES_MAX / 2
+
+
+LINE_MOVE = "M 0,0>0,1"
+QUIET_MOVE = "M 7,5>7,4"
+
+
+def plan_a_line(worst_chance, quiet_chance):
+    """The search expects 80 % from a line, but only `worst_chance` remains if the game pays with the stack on 7,5.
+
+    Return the planned ply, its win chance, and the budgets of the further searches.
+    """
+    markers = dict.fromkeys(["1,0", "2,0", "3,0"], 1)
+    game = positions.position("square8_2p", {"0,0": "1", "7,5": "1", "5,7": "2"}, markers, hands=[9, 0])
+    game.play("SP")
+    plies = {game.ids_of(ply)[0]: ply for ply in (LINE_MOVE, QUIET_MOVE)}
+    line, quiet = plies
+
+    def result(decision, chance):
+        values = [chance, 1 - chance]
+        return SearchResult([decision], np.ones(1), values, decision, {decision: RootBranch(1, values, [decision])}, 1)
+
+    steps = TurnPlanner(SearchQuery(game, None, 1000, 1e18, dict.fromkeys(plies, 0.0))).revise(result(line, 0.8))
+    budgets = []
+    response = None
+    while True:
+        try:
+            query = steps.send(response)
+        except StopIteration as stop:
+            return plies[stop.value.decision], stop.value.chances[0], budgets
+        assert len(query.game.legal_decisions()) > 1
+        budgets.append(query.sims)
+        ending_chance = 0.8 if "7,5" in query.game.state()["s"] else worst_chance
+        response = result(quiet, quiet_chance if query.root_logits else ending_chance)
+
+
+@pytest.mark.parametrize(
+    ("worst", "quiet", "ply", "chance", "alternatives"),
+    [(0.78, 0.79, LINE_MOVE, 0.78, []), (0.76, 0.79, QUIET_MOVE, 0.79, [500]), (0.5, 0.4, LINE_MOVE, 0.5, [500])],
+)
+def test_a_line_is_worth_its_worst_payment_and_a_clear_loss_starts_another_search(
+    worst, quiet, ply, chance, alternatives
+):
+    assert plan_a_line(worst, quiet) == (ply, chance, [turn_planner.CONTINUATION_SIMS] * 2 + alternatives)
+
+
+def test_no_alternative_is_tried_once_the_searches_of_a_request_are_used_up(monkeypatch):
+    monkeypatch.setattr(turn_planner, "SEARCHES_MAX", 2)
+    assert plan_a_line(0.1, 0.79)[0] == LINE_MOVE
