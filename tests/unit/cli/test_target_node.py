@@ -14,6 +14,7 @@ from ringrift_core.config.environment import DEFAULT_URL, ConfigError
 from ringrift_core.errors import RingriftError
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.support.nodes.recorded_node import RecordedNode
+from tests.unit.cli import harness
 
 REFUSED = {"error": {"code": "forbidden", "message": "not yours", "details": ["ask the admin"]}}
 
@@ -124,3 +125,15 @@ def test_a_hung_node_is_unreachable_for_scripts_but_not_stopped_for_commands(tmp
         with pytest.raises(RingriftError, match="has not responded") as raised:
             call_node(NodeTarget(data_dir=tmp_path), "/status")
     assert not isinstance(raised.value, NodeUnreachable)
+
+
+def test_a_silent_node_counts_as_absent_only_if_it_is_remote(cli, node):
+    node.responses["GET /status"] = NodeUnreachable("no response")
+    assert cli(f"status --url {harness.URL}", 3).stderr == "error: no response\n"
+    cli("status --data-dir .", 2)
+
+
+def test_a_user_learns_which_of_two_url_variables_is_ignored(cli, monkeypatch):
+    monkeypatch.setenv("RINGRIFT_P2P_URL", harness.URL)
+    monkeypatch.setenv("P2P_ORCHESTRATOR_URL", f"{harness.URL}0")
+    assert "P2P_ORCHESTRATOR_URL" in cli("status", 3).stderr

@@ -276,3 +276,10 @@ def test_the_admin_token_is_private_and_survives_a_restart(cli, stub, tmp_path, 
     assert file.read_text() == token
     assert file.stat().st_mode & 0o077 == file.parent.stat().st_mode & 0o077 == 0
     assert "cannot prevent sleep (no systemd)" in capsys.readouterr().err
+
+
+def test_a_budget_or_a_trial_needs_no_file(cli, stub):
+    stub("p2p.cli.node_commands.rent.rent_with_new_node", 5)
+    stub("p2p.cli.node_commands.rent_trial.run_trial", 6)
+    cli("rent --budget 50", 5)
+    cli("rent --trial", 6)

@@ -203,3 +203,10 @@ def test_the_files_games_win_unless_an_admin_has_set_others(rent, stopped_cluste
     assert read_forecast(rent, "", {"games": [OTHER_GAME]}).games == [OTHER_GAME]
     stopped_cluster.configure({"games": ["hex8_4p"]})
     assert read_forecast(rent, "", {"games": [OTHER_GAME]}).games == ["hex8_4p"]
+
+
+def test_a_new_budget_chooses_machines_only_where_the_node_has_a_key(rent, running):
+    running.responses["GET /costs"] = CostReport(node="a", providers=("vast",))
+    result = rent("--budget 50 --json")
+    assert "(runpod, " not in result.stderr
+    assert json.loads(result.stdout)["dollars"] == 4.5

@@ -4,18 +4,19 @@ import asyncio
 import json
 import signal
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from managers.deciders.decision import wait_condition
 from managers.promotion.net_importer import model_path_for_digest
-from managers.promotion.records import PromotionResult, RollbackResult
-from p2p.cli.promotion.command import DAEMON_CONFIG
+from managers.promotion.records import PromotionRequest, PromotionResult, RollbackResult
+from p2p.cli.promotion.command import DAEMON_CONFIG, load_promote_settings
 from p2p.cli.promotion.daemon import run_or_watch_promotions
-from p2p.cli.promotion.operations import run_interruptible, show_gauntlet_progress
+from p2p.cli.promotion.operations import promote, run_interruptible, show_gauntlet_progress
 from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
-from tests.support.builders.cluster_state import GAME, A, B, single_node
+from tests.support.builders.cluster_state import GAME, KEY, A, B, single_node
 from tests.support.builders.settings import build_settings
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.cli.harness import URL, model_row, write_file
@@ -137,3 +138,38 @@ def test_sigterm_interrupts_the_work_like_ctrl_c():
             run_interruptible(work())
     finally:
         signal.signal(signal.SIGTERM, handler)
+
+
+def test_a_named_file_replaces_that_of_the_daemon_but_cannot_turn_promotions_off(cli):
+    write_file(DAEMON_CONFIG, "seed: 4")
+    file = write_file(Path("mine.yaml"), "{seed: 5, promotion.auto_promote: false}")
+    settings = load_promote_settings(file, None, daemon=True)
+    assert (settings.seed, settings.promotion.auto_promote) == (5, True)
+
+
+@pytest.mark.parametrize("is_verified", [False, True])
+def test_a_temporary_node_shows_the_progress_and_logs_the_promotion(node, stub, tmp_path, is_verified):
+    cluster = single_node()
+    report_listeners, state_listeners, lines = [], [], []
+
+    async def submit_and_wait(request):
+        assert request.model_path == model_path_for_digest(A)
+        report_listeners[0](None, {"stage": "rung 2"})
+        result = cluster.add_champion(A)
+        state_listeners[0](None, cluster.state, result)
+        return PROMOTED
+
+    pipeline = SimpleNamespace(
+        node=SimpleNamespace(report_listeners=report_listeners),
+        consensus=SimpleNamespace(on_applied=state_listeners.append),
+        promotion=SimpleNamespace(submit_and_wait=submit_and_wait),
+    )
+    module = "p2p.cli.promotion.operations"
+    stub(f"{module}.run_node_without_http", nullcontext(SimpleNamespace(pipeline=pipeline)))
+    stub(f"{module}.register_verified_net", model_row(A) if is_verified else None)
+    validations = stub(f"{module}.admit_net", model_row(A))
+
+    request = PromotionRequest.from_key(KEY, write_file(tmp_path / "net.pth", "net"))
+    assert asyncio.run(promote(build_settings(node={"data_dir": tmp_path}), request, lines.append)) == PROMOTED
+    assert (lines, bool(validations)) == (["rung 2"], not is_verified)
+    assert "champion" in (tmp_path / "logs/coordination.log").read_text()

@@ -6,6 +6,8 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import model_path_for_digest
+from p2p.cli.promotion.target import choose_rollback_game
+from ringrift_core.errors import PreconditionError
 from ringrift_core.players.names import expert_net_path
 from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A, B, C
 from tests.unit.cli.harness import URL, model_row, write_file
@@ -81,3 +83,15 @@ def test_a_rollback_is_for_the_trained_game_unless_another_is_named(cli, node, s
     cli(f"promote --rollback {options}")
     request = rollbacks[0].request
     assert (request.game, request.to_version, request.to_sha256) == target
+
+
+@pytest.mark.parametrize(("board_type", "players"), [("square8", None), (None, 3)])
+def test_a_rollback_never_takes_a_game_that_the_options_exclude(board_type, players):
+    with pytest.raises(PreconditionError, match=f"only {GAME} has one"):
+        choose_rollback_game([GAME], board_type, players, KEY)
+
+
+def test_a_rollback_among_several_trained_games_says_which_it_takes(cli, node, stub):
+    node.train(THREE, OTHER_GAME, nets=NETS)
+    stub(f"{COMMAND}.run_rollback_command", 0)
+    assert f"rolling back {GAME}" in cli("promote --rollback").stderr

@@ -62,8 +62,18 @@ def test_only_selfplay_without_a_number_of_games_is_endless():
 
 
 def test_nested_records_are_indented_and_a_seed_can_be_copied():
-    text = describe(outcome={"kind": "x", "seed": 123456, "gate": {"sims": [1, 2]}, "rows": [{"wins": 3, "ok": True}]})
-    assert text.endswith("\nResult\n  seed  123456\n  gate\n    sims  1 2\n  rows\n    wins 3, ok yes")
+    text = describe(
+        outcome={
+            "kind": "x",
+            "seed": 123456,
+            "gate": {"sims": [1, 2]},
+            "rows": [{"wins": 3, "ok": True}],
+            "samples": 25600,
+        }
+    )
+    assert text.endswith(
+        "\nResult\n  seed     123456\n  gate\n    sims  1 2\n  rows\n    wins 3, ok yes\n  samples  25,600"
+    )
 
 
 def test_a_long_history_is_cut_to_its_end():

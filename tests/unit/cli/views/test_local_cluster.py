@@ -292,3 +292,9 @@ def test_paused_games_are_not_waited_for_unless_all_are_paused():
     assert list_games(paused, game_status("hex8_4p")) == ("hex8_4p",)
     assert list_games(paused) == ("hex8_3p",)
     assert list_games() == (GAME,)
+
+
+def test_a_small_cluster_is_starting_until_every_node_responds():
+    view = sight(PLAIN, PLAIN, PLAIN)
+    nodes = (view.nodes[0], replace(view.nodes[1], status=None))
+    assert replace(view, nodes=nodes, uptime_s=10.0).is_starting

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import psutil
 
 from p2p.local_cluster import child_process
-from p2p.local_cluster.child_process import describe_exit_code, kill_process_tree
+from p2p.local_cluster.child_process import describe_exit_code, kill_process_tree, node_environment
 
 
 def test_a_tree_is_suspended_before_it_is_killed_and_a_vanished_child_is_skipped(monkeypatch):
@@ -36,3 +36,9 @@ def test_a_tree_is_suspended_before_it_is_killed_and_a_vanished_child_is_skipped
 
 def test_an_exit_is_described_by_its_code_or_signal():
     assert list(map(describe_exit_code, (0, -15, -999))) == ["exit code 0", "signal SIGTERM", "signal 999"]
+
+
+def test_a_local_node_inherits_no_secrets():
+    environment = node_environment({"HOME": "/home", "VAST_API_KEY": "secret", "RINGRIFT_ADMIN_TOKEN": "secret"})
+    assert environment["HOME"] == "/home"
+    assert "secret" not in environment.values()

@@ -6,9 +6,11 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import NodeStore, put_metadata_action
+from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.repair.stopped_node import SCHEMA_FACT
 from p2p.rollout import rollback_check
 from p2p.rollout.rollback_check import read_needed_schema
+from tests.support.builders.stored_cluster import StoredCluster
 
 
 def test_a_stopped_non_voter_needs_the_schema_of_its_cluster(tmp_path):
@@ -41,3 +43,10 @@ def test_a_damaged_database_is_reported_and_left_unchanged(tmp_path, capsys):
     assert read_needed_schema(tmp_path) == 1
     assert "the schema of the cluster may be unknown" in capsys.readouterr().err
     assert database.read_text() == "not a database"
+
+
+def test_a_log_shows_the_schema_even_if_no_node_has_recorded_it(tmp_path):
+    cluster = StoredCluster(tmp_path)
+    cluster.back_up()
+    folder, _ = cluster.restore()
+    assert read_needed_schema(folder.root) == SCHEMA_NEWEST
