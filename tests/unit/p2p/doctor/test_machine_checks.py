@@ -23,6 +23,7 @@ from p2p.doctor.machine_checks import (
     check_numba_kernels,
     check_open_file_limit,
     check_python,
+    check_slurm,
     check_torch,
     check_torch_can_use_gpus,
     parse_major_minor,
@@ -187,3 +188,13 @@ def test_a_running_node_tells_what_its_gpus_do_and_which_idle():
 )
 def test_torch_can_use_the_gpus_that_there_are(gpus: dict[str, object], cuda: bool, level: Severity):
     assert check_torch_can_use_gpus(GpuFacts.model_validate(gpus), changed(LEARNER, {"cuda": cuda})).severity is level
+
+
+@pytest.mark.parametrize(("problem", "severities"), [(None, []), ("", [Severity.INFO]), ("down", [Severity.CRITICAL])])
+def test_slurm_is_checked_only_where_it_is_used(problem, severities):
+    assert [result.severity for result in check_slurm(problem)] == severities
+
+
+@pytest.mark.parametrize("version", ["2.dev", "dev.2"])
+def test_a_version_without_two_numbers_counts_as_the_oldest(version):
+    assert parse_major_minor(version) == (0, 0)

@@ -238,3 +238,34 @@ def test_an_order_waits_for_a_new_node_to_prove_its_address_but_not_forever(monk
     with pytest.raises(RequestError, match="Connection refused; run this on that machine"):
         do(leader.orders.pause("b", None))
     assert leader.told == [("b", {"for_s": None, "paused": False})]
+
+
+@pytest.mark.parametrize(("spare", "voters"), [("ready", "abc"), ("silent", "ab"), ("without raft", "ab")])
+def test_a_removal_shrinks_the_voters_only_if_no_other_node_can_take_the_vote(spare, voters):
+    leader = Leader("abc", "abc")
+    leader.cluster.join("d", raft_address="" if spare == "without raft" else "d:1")
+    if spare == "silent":
+        leader.silent_nodes["d"] = "silent"
+    for _ in range(3):
+        assert not do(leader.orders.remove("c")).done
+    assert leader.state.voters == tuple(voters)
+
+
+def test_a_voter_that_the_majority_needs_may_be_drained_if_it_has_a_replacement():
+    leader = Leader("abcd", "abc")
+    leader.silent_nodes["b"] = "silent"
+    assert do(leader.orders.drain("c")).waits == ("d is taking over its vote",)
+
+
+def test_no_other_voter_of_five_has_to_stay_online_for_one_that_is_drained():
+    assert do(Leader("abcde", "abcde").orders.drain("e")).text.endswith("can be switched off")
+
+
+def test_a_refusal_by_the_node_or_the_state_is_not_reported_as_success():
+    leader = Leader("ab")
+    leader.refusal = "busy"
+    with pytest.raises(RequestError, match="run this on that machine"):
+        do(leader.orders.resume("b"))
+    leader.cluster.send = lambda _command: SimpleNamespace(accepted=False, reason="not now")
+    with pytest.raises(RequestError, match="was refused: not now"):
+        do(leader.orders.remove("b"))

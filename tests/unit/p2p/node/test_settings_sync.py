@@ -18,12 +18,13 @@ from managers.state.commands import (
 )
 from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
-from p2p.node.settings_sync import SettingsSync
+from p2p.node.settings_sync import RETRY_S, SettingsSync
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
+from tests.support.nodes.scripted_parts import on_virtual_time, run_services
 
 STEPS = "training.steps"
 
@@ -171,14 +172,18 @@ def test_a_change_that_a_voter_refuses_is_reported(cluster, caplog):
     async def refuse(_body):
         return SimpleNamespace(accepted=False, reason="unknown setting")
 
-    assert cluster.start("a", {"seed": 3}, write=refuse).ignored == {"seed": 3}
+    sync = cluster.start("a", {"seed": 3}, write=refuse)
+    assert sync.ignored == {"seed": 3}
+    assert [condition.detail for condition in sync.conditions()] == ["unknown setting"]
     assert "unknown setting" in caplog.text
 
 
 def test_a_damaged_file_reverts_nothing_and_is_replaced(cluster, caplog):
     cluster.start("a", {"seed": 4})
     NodeFolder(cluster.root / "a").started_settings.write_text("{")
-    assert cluster.start("a", {"seed": 2}).ignored == {"seed": 2}
+    sync = cluster.start("a", {"seed": 2})
+    assert sync.ignored == {"seed": 2}
+    assert "is damaged" in next(sync.conditions()).detail
     assert "is damaged" in caplog.text
     assert cluster.start("a", {"seed": 3}).ignored == {}
 
@@ -194,6 +199,7 @@ def test_the_leader_seeds_an_upgraded_cluster_at_finalization(tmp_path):
     cluster.start("b", {"seed": 6})
     follower, leader = cluster.start("b", {"seed": 7}), cluster.start("a", {"seed": 2})
     assert cluster.state.settings is None
+    assert not list(follower.start_notes())
     cluster.do(FinalizeUpgrade(schema_version=2))
     for sync in (follower, leader, follower):
         asyncio.run(sync.push_local_settings())
@@ -243,3 +249,30 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
         asyncio.run(check.poll())
         warnings.append(caplog.text.count("cannot compare settings with b"))
     assert warnings == [0, 0, 0, 1, 1, 1]
+
+
+@pytest.mark.parametrize("source", ["on_applied", "on_snapshot"])
+@on_virtual_time
+async def test_settings_are_pushed_as_soon_as_the_own_join_arrives(cluster, source):
+    local, _ = cluster.create("a", {}, joined=False)
+    listeners = []
+    setattr(local.consensus, source, listeners.append)
+    sync = SettingsSync(local, {"seed": 3}, lambda: False, may_write=True)
+    async with run_services(sync.service):
+        await asyncio.sleep(RETRY_S / 2)
+        cluster.join("a", session=local.session)
+        listeners[0]()
+        await asyncio.sleep(RETRY_S / 4)
+    assert cluster.values == {"seed": 3}
+    cluster.set({"seed": 4})
+    await sync.push_local_settings()
+    assert sync.ignored == {}  # a later change is not a conflict of this start
+
+
+def test_a_change_that_was_never_written_is_applied_at_the_next_start(cluster):
+    async def crash(_body):
+        raise StorageError("no response")
+
+    cluster.start("a", {"seed": 3}, write=crash)
+    cluster.start("a", {"seed": 3})
+    assert cluster.values == {"seed": 3}

@@ -79,3 +79,22 @@ def test_what_cuda_refuses_comes_with_what_to_do(error: str, advice: str):
     what, _, said = explain_cuda_error(error).partition("; ")
     assert what.endswith(f"cannot use the GPU: {error.splitlines()[0]}")
     assert said.startswith(advice)
+
+
+def test_throughput_includes_queued_work_but_not_the_warmup(monkeypatch):
+    spent_s = [100.0]
+    queued_s = []
+    loading_s = [60.0]
+
+    def launch():
+        spent_s.append(0.25)
+        queued_s.append(loading_s.pop() if loading_s else 0.75)
+
+    def synchronize():
+        spent_s.extend(queued_s)
+        queued_s.clear()
+
+    monkeypatch.setattr(bare_net, "perf_counter", lambda: sum(spent_s))
+    monkeypatch.setattr(bare_net, "MEASURE_S", 2.0)
+    assert bare_net.measure_throughput(launch, 64, synchronize) == 64
+    assert spent_s.count(0.25) == bare_net.WARMUP_CALLS + 8

@@ -219,3 +219,39 @@ def test_memory_that_paused_jobs_return_and_take_again_is_not_growth():
 def test_a_job_that_adds_games_is_told_from_one_that_leaks(slots, has_grown):
     watch = JobMonitor("selfplay", None, reports=[(at, {"slots": count}) for at, count in enumerate(slots)])
     assert watch.has_batch_grown(since=1.5) == has_grown
+
+
+UNKNOWN_MEMORY = {"memory_bytes": None, "memory_free_bytes": None, "load_before": None}
+
+
+@pytest.mark.parametrize(
+    ("changes", "machine", "failed"),
+    [
+        ({}, {"all_reduce": {"gpus": 2}}, []),
+        ({}, {"all_reduce": {"gpus": 2, "error": "hung"}}, ["all-reduce"]),
+        ({"net": {"trouble": "no CUDA"}}, {"all_reduce": {"gpus": 2, "error": "hung"}}, ["net"]),
+        ({"selfplay": {"trouble": "crashed", "busy_share": 0}, "": {"sharing": {}}}, {}, ["selfplay"]),
+        ({"training": {"trouble": "crashed"}, "": {"sharing": {}}}, {}, ["training"]),
+        ({"net": {"precision": "fp32", "positions_per_s": {"fp32": 100, "bf16": 101}}}, {}, []),
+        ({"": {"sharing": {"training_share": 0.5, "growth_per_net_bytes": 16_000_000}}}, {}, []),
+        ({"": {"programs": [{"pid": 7}], **UNKNOWN_MEMORY}}, {}, []),
+        ({"": {"programs": [{"pid": 7, "memory_bytes": GB}]}}, {}, ["programs"]),
+        ({"": {"load_before": 0.5}}, {}, ["programs"]),
+    ],
+)
+def test_a_fault_fails_only_its_own_check_and_a_harmless_deviation_none(changes, machine, failed):
+    results = assess_gpu_benchmark(found(changes, **machine))
+    assert [result.subject.split()[-1] for result in results if result.needs_attention] == failed
+
+
+@pytest.mark.parametrize(
+    ("changes", "machine", "text"),
+    [
+        ({"selfplay": {"busy_share": 0.3, "cores_busy": 16, "machine_busy_share": 1}}, {}, "cores are not enough"),
+        ({"training": {"busy_share": 0.2}}, {"threads": 4}, "raise training.batch_size"),
+        ({"net": {"samples_per_s": {"fp32": 100, "bf16": 200, "fp16": 210}}}, {"precision": "fp32"}, "bf16 is 2.0"),
+        ({"": {"programs": [{"pid": 7}], "load_before": 0.5}}, {}, "process 7"),
+    ],
+)
+def test_the_advice_tells_similar_causes_apart(changes, machine, text):
+    assert any(text in result.summary for result in assess_gpu_benchmark(found(changes, **machine)))

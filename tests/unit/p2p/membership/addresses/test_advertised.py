@@ -68,3 +68,12 @@ def test_a_rented_container_has_the_others_try_what_its_provider_says(
 
 def test_a_non_voter_has_no_raft_address():
     assert [own_raft_address(NodeSettings(non_voter=non_voter), (IP,)) for non_voter in (False, True)] == [IP, ""]
+
+
+@pytest.mark.parametrize(
+    ("host", "aliases"),
+    [("::", {"localhost:7", "box:7"}), ("127.0.0.1", {"localhost:7"}), ("127.0.0.2", set()), ("10.0.0.1", {"box:7"})],
+)
+def test_localhost_and_the_host_name_mean_this_node_only_if_it_listens_there(monkeypatch, host, aliases):
+    monkeypatch.setattr("p2p.membership.addresses.advertised.default_node_id", lambda: "box")
+    assert own_address_aliases(NodeSettings(node_id="a", host=host, port=7)) & {"localhost:7", "box:7"} == aliases

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 
+import pytest
+
 from managers.state.commands import Join
 from p2p.membership.addresses.dial_back import DialBackRequest, DialBackResponse
-from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, OwnAddressMonitor
+from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, OwnAddressMonitor, unreachable_condition
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.config.node_section import NodeSettings
 from tests.support.builders.cluster_state import StateBuilder
@@ -100,3 +102,43 @@ def test_a_node_alone_asks_nobody():
     others = Others()
     others.look(2)
     assert others.asked == []
+
+
+def test_relays_are_needed_without_an_address_and_while_any_member_cannot_dial():
+    assert Others("b", recorded=()).watch.needs_relays()
+    others = Others("b", "c")
+    others.reach = {"b": (), "c": (OLD,)}
+    others.look(1)
+    assert others.watch.needs_relays()
+    others.reach["b"] = (OLD,)
+    others.look(HEALTHY_SKIPS + 1)
+    assert not others.watch.needs_relays()
+
+
+def test_members_are_asked_in_turn_beginning_after_this_node():
+    others = Others(*"1bcde")
+    others.reach = dict.fromkeys("1bcde", ())
+    others.look(2)
+    assert "".join(others.asked) == "bcde1b"
+
+
+def test_mismatches_count_only_in_a_row():
+    others = Others("b")
+    for address, checks in ((NEW, FAILURES_NEEDED - 1), (OLD, HEALTHY_SKIPS + 1), (NEW, FAILURES_NEEDED - 1)):
+        others.reach["b"] = (address,)
+        others.look(checks)
+    assert others.kept == []
+
+
+def test_an_unreadable_response_says_nothing_about_the_addresses():
+    others = Others("b")
+    others.request = lambda *_, **__: asyncio.sleep(0, b"{}")
+    others.look(2 * FAILURES_NEEDED)
+    assert others.watch.health_conditions == ()
+
+
+@pytest.mark.parametrize("is_relayed", [True, False])
+def test_an_unreachable_node_needs_attention_only_without_a_relay(is_relayed):
+    condition = unreachable_condition(NodeSettings(), [OLD], is_relayed=is_relayed)
+    assert condition.needs_attention == ("its games do not count" in condition.message) == (not is_relayed)
+    assert "certificate" not in condition.remedy

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,7 +11,14 @@ from managers.cluster.hardware_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import InitClusterId, Join, SetVoters
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
-from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
+from p2p.membership.join.admission import (
+    PEER_RATE,
+    SKEW_S,
+    JoinRefusedError,
+    JoinRequest,
+    JoinResponse,
+    sign_join_request,
+)
 from p2p.membership.join.bootstrap import NodeContact
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
@@ -146,3 +154,31 @@ def test_wishes_of_one_peer_are_bounded():
         cluster.admit(cluster.wish(record(session=number + 1)))
     assert cluster.refused(cluster.wish(record(session=99))).code == "too_many_wishes"
     assert cluster.admit(cluster.wish(record(session=99)), "10.0.0.2").session == 99
+
+
+def test_a_nonce_is_remembered_while_its_request_is_valid_and_then_makes_room(monkeypatch):
+    monkeypatch.setattr("p2p.membership.join.admission.NONCES_MAX", 1)
+    cluster = Cluster()
+    request = cluster.wish()
+    cluster.admit(request)
+    cluster.wall += SKEW_S - 1
+    assert cluster.refused(request).code == "replayed"
+    cluster.wall += 2 * SKEW_S
+    assert cluster.admit(cluster.wish(record(session=2), at=cluster.wall)).session == 2
+
+
+def test_a_short_nonce_is_not_signed():
+    with pytest.raises(ValueError, match="a nonce must have"):
+        sign_join_request(record(), "v", KEY, now=WALL, nonce=b"short")
+
+
+def test_a_new_node_learns_of_own_members_but_not_of_guests():
+    cluster = Cluster()
+    cluster.commanded.join("guest.00aabbcc")
+    assert {member.node for member in cluster.admit().members} == {"v", "n"}
+
+
+def test_a_join_that_the_state_refuses_is_not_confirmed():
+    cluster = Cluster()
+    cluster.commanded.send = lambda _command: SimpleNamespace(accepted=False, reason="not now")
+    assert cluster.refused(cluster.wish()) == Refusal("refused", 409, "not now")

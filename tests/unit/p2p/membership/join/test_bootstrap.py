@@ -1,5 +1,7 @@
 """Which cluster a node comes into: never two of one list, whatever is lost, late or restarted."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from hypothesis import given, settings
@@ -7,6 +9,7 @@ from hypothesis import strategies as st
 
 from p2p.membership.join.bootstrap import (
     NOBODY_REACHED,
+    PEERS_MAX,
     AdoptedClusterId,
     AdoptedIdSaved,
     BootstrapInput,
@@ -348,3 +351,69 @@ def test_a_node_that_waits_for_the_proposer_names_the_connection_error():
     node = blank("p:1", adopted=X)
     node.step(0.0, PeerQueryFailed("p:1", "p:1: its certificate is not trusted"))
     assert "not reached: p:1: its certificate is not trusted" in node.waits_for
+
+
+def test_too_many_peers_are_refused():
+    with pytest.raises(ValueError, match="at most"):
+        blank(*(f"host:{port}" for port in range(PEERS_MAX + 1)))
+
+
+@pytest.mark.parametrize(
+    ("third", "turns"), [(heard("c"), 1.25), (PeerQueryFailed("c:1", "down"), 2.25), (heard("c", X), 2.25)]
+)
+def test_a_turn_counts_from_the_latest_quorum_and_is_later_if_another_node_may_propose(third, turns):
+    core = blank("a:1", "c:1")
+    core.inputs = replace(core.inputs, jitter=0.5)
+    core.step(1, heard("a"))
+    core.step(1, third)
+    core.step(50, BootstrapTick())  # the responses are outdated
+    core.timing = replace(core.timing, fresh_s=40, turn_s=4)
+    core.step(100, heard("a"))
+    core.step(100, third)
+    assert core.waits_for.startswith("for a to propose")
+    proposal = SaveAdoptedId(AdoptedClusterId(cluster_id="9" * 32, proposer="b"))
+    assert proposal not in core.step(99.9 + 4 * turns, BootstrapTick())
+    assert proposal in core.step(100 + 4 * turns, BootstrapTick())
+
+
+def test_nothing_is_proposed_before_every_peer_has_responded_or_failed():
+    core = blank("c:1", "d:1")
+    for now in (0, 100):
+        assert core.step(now, heard("c")) == [QueryPeer("c:1"), QueryPeer("d:1")]
+
+
+def test_a_proposal_of_another_id_is_no_vote_for_the_own_one():
+    core = blank("a:1", node="p", adopted=X)
+    core.step(0, ClusterIdProposed(Y, 1, "a:1"))
+    assert core.result is None
+    assert f"for 2 nodes to adopt the cluster {X.cluster_id}; 1 have" in core.waits_for
+
+
+def test_a_node_that_only_joins_names_the_peers_that_are_failing_now():
+    core = blank("a:1", "c:1", expect=0)
+    core.step(0, PeerQueryFailed("a:1", "a is down"))
+    core.step(0, PeerQueryFailed("c:1", "c is down"))
+    core.step(1, heard("a"))
+    assert core.waits_for == "for its peers to form a cluster; not reached: c is down"
+
+
+def test_a_node_between_two_clusters_keeps_querying_and_gets_contacts_only_from_the_one_it_joins():
+    core = blank("a:1", "c:1", "pending:1", adopted=X)
+    assert QueryPeer("c:1") in core.step(0, heard("a", cluster=Y.cluster_id))
+    voter = NodeContact(node="v", address="v:1")
+    core.step(1, PeerResponded("c:1", NodeInfo(node="c", life=LIFE, cluster_id=X.cluster_id, contacts=(voter,))))
+    assert core.result.contacts == (NodeContact(node="c", address="c:1"), voter)
+
+
+@pytest.mark.parametrize(("stale", "fresh"), [("c:1", "c:2"), ("c:2", "c:1")])
+def test_the_latest_response_of_a_node_with_two_addresses_counts(stale, fresh):
+    core = blank("c:1", "c:2", adopted=X)
+    core.step(0, PeerResponded(stale, heard("c").info))
+    core.step(1, PeerResponded(fresh, heard("c", cluster=X.cluster_id).info))
+    assert core.result.cluster_id == X.cluster_id
+
+
+def test_a_node_without_peers_needs_no_check_of_its_reachability():
+    core = blank(expect=1)
+    core.reached = None
+    assert [type(effect) for effect in core.step(0, BootstrapTick())] == [SaveAdoptedId]

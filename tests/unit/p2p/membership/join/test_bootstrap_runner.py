@@ -1,13 +1,16 @@
 """The service around the decisions: what is kept before it is told, and how a member lets a node in."""
 
 import asyncio
+import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 
 import pytest
 
 from managers.cluster.hardware_reports import OWN_VERSIONS, PROTOCOL
-from managers.state.commands import InitClusterId, Join
+from managers.state.commands import InitClusterId, Join, SetVoters
+from managers.state.ports import BusyError
 from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
@@ -21,12 +24,20 @@ from p2p.membership.join.bootstrap import (
     NodeContact,
     NodeInfo,
 )
-from p2p.membership.join.bootstrap_runner import RETRY_AFTER_FAILURE_S, JoinDependencies, JoinService
+from p2p.membership.join.bootstrap_runner import (
+    JOIN_PAUSE_S,
+    RETRY_AFTER_FAILURE_S,
+    SESSIONS_TRIED_MAX,
+    TICKETS_MAX,
+    JoinDependencies,
+    JoinService,
+)
 from p2p.membership.join.client import PeerError
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
 from tests.support.nodes.in_process_mesh import node_key
+from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time, run_services
 from tests.support.system.virtual_time import run_virtual
 
 WALL = 1_700_000_000.0
@@ -260,3 +271,66 @@ def test_who_was_let_in_in_vain_says_why_and_waits_before_it_asks_again():
         assert (await entering).kind is FoundOrJoin.FOLLOWER
 
     run_virtual(run())
+
+
+@on_virtual_time
+async def test_a_waiting_node_reports_its_state_and_limits_concurrent_proposals():
+    net = Net()
+    adoption = AdoptedClusterId(cluster_id="d" * 32, proposer="a")
+    await asyncio.sleep(100)
+    async with run_services(SimpleNamespace(run=lambda _: net.enter("b", "a:1", hindered="an earlier failure"))):
+        await asyncio.sleep(RETRY_AFTER_FAILURE_S + 1)
+        service = net.services["b:1"]
+        handlers = service.build_http_handlers()
+        health = json.loads((await handlers["GET /health"](None)).text)
+        assert health["uptime_s"] == pytest.approx(RETRY_AFTER_FAILURE_S + 1)
+        assert "a:1 is down" in health["waits_for"]
+
+        proposals = (service.handle_id_proposal(adoption) for _ in range(TICKETS_MAX + 1))
+        *responses, refusal = await asyncio.gather(*proposals, return_exceptions=True)
+        assert isinstance(refusal, BusyError)
+        assert responses == [await service.handle_id_proposal(adoption)] * TICKETS_MAX
+        assert json.loads((await handlers["GET /status"](None)).text)["cluster_id"] == adoption.cluster_id
+
+
+@on_virtual_time
+async def test_an_admitted_node_has_checked_its_address_and_keeps_own_members_as_contacts_voters_first():
+    net = Net()
+    cluster = net.member("m")
+    for name in ("w", "guest.00aabbcc", "v"):
+        cluster.join(name, addresses=(f"{name}:1",))
+    cluster.do(SetVoters(voters=("v",)))
+    entry = await net.enter("a", "m:1")
+    assert [contact.node for contact in entry.contacts] == ["v", "m", "w"]
+    assert net.located["a"] == ([], ["m:1"])
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+@pytest.mark.parametrize(
+    ("refusals", "reason"),
+    [
+        ([Refusal("", 502, "bad gateway")], "bad gateway"),
+        ([Refusal("old_session", 409, "no number")], "no number"),
+        ([Refusal("old_session", 409, "old", {"session": 5.0})] * SESSIONS_TRIED_MAX, "as outdated"),
+    ],
+)
+@on_virtual_time
+async def test_an_unclear_refusal_is_shown_and_retried_after_a_pause(refusals, reason):
+    net = Net(refusals=list(refusals))
+    net.member("m")
+    await net.enter("a", "m:1")
+    assert net.said[-1].endswith(reason)
+    assert elapsed_s() >= JOIN_PAUSE_S
+
+
+@on_virtual_time
+async def test_a_member_that_has_changed_its_cluster_does_not_count_but_a_newly_named_one_does():
+    net = Net(refusals=[Refusal("refused", 409, "later")])
+    cluster = net.member("m")
+    net.member("v")
+    entering = asyncio.create_task(net.enter("a", "m:1"))
+    await asyncio.sleep(JOIN_PAUSE_S / 2)
+    cluster.join("v", addresses=("v:1",))
+    cluster.state = cluster.state.model_copy(update={"cluster_id": "e" * 32})
+    assert (await entering).contacts == (NodeContact(node="v", address="v:1"),)
+    assert "m:1 now belongs to a different cluster" in net.said[-1]

@@ -3,9 +3,14 @@
 import asyncio
 from types import SimpleNamespace
 
+import pytest
+
 from managers.state.cluster_state import ClusterState
-from p2p.membership.join.bootstrap import NodeInfo
+from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
+from p2p.membership.join.client import PeerError
 from p2p.membership.join.foreign_peers import SETTLED_POLLS, ForeignPeerMonitor
+from p2p.transport.client.failure_reasons import EXPIRED
+from tests.support.nodes.scripted_parts import on_virtual_time
 
 OWN, OTHER = "a" * 32, "b" * 32
 
@@ -33,3 +38,23 @@ def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_ea
     peers.cluster_ids["here"] = OTHER
     asyncio.run(watch.check_peer_cluster_ids(peers))
     assert len(watch.health_conditions) == 2
+
+
+ADOPTER = NodeInfo(node="b", life="0" * 16, adopted=AdoptedClusterId(cluster_id="d" * 32, proposer="b"))
+
+
+@pytest.mark.parametrize(
+    ("name", "response", "warnings"),
+    [("a", ADOPTER, 1), ("b", ADOPTER, 0), ("a", PeerError("expired", EXPIRED), 1), ("a", PeerError("down"), 0)],
+)
+@on_virtual_time
+async def test_another_node_with_a_different_id_or_failing_tls_is_logged_once(caplog, name, response, warnings):
+    async def fetch_node_info(_address):
+        if isinstance(response, PeerError):
+            raise response
+        return response
+
+    monitor = ForeignPeerMonitor(name, ["b:1"], SimpleNamespace(state=SimpleNamespace(cluster_id="c" * 32)))
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(monitor.run(SimpleNamespace(fetch_node_info=fetch_node_info), lambda: None), 200)
+    assert len(monitor.health_conditions) == caplog.text.count("ERROR") == warnings

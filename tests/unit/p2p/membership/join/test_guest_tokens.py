@@ -9,7 +9,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import InitClusterId
 from p2p.auth.node_key import decode_base64url, load_or_create_key
 from p2p.membership.join.bootstrap import NodeContact
-from p2p.membership.join.guest_tokens import create_join_token, list_tokens, redeem_join_token
+from p2p.membership.join.guest_tokens import VIEW_TOKEN_PREFIX, create_join_token, list_tokens, redeem_join_token
 from p2p.membership.join.stored_membership import CONTACTS_FACT
 from p2p.membership.repair.leave_cluster import lock_and_plan_leave
 from p2p.membership.repair.stopped_node import (
@@ -23,6 +23,7 @@ from p2p.membership.repair.stopped_node import (
 from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
 
 ID = "c" * 32
 CONTACT = NodeContact(node="a", address="198.51.100.7:8770")
@@ -86,3 +87,24 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     with pytest.raises(RingriftError, match="a node has already used this folder"):
         redeem_join_token(tmp_path, old_token)
     assert load_or_create_key(tmp_path).text == new.public_key
+
+
+def test_only_the_token_of_a_rented_machine_ignores_the_local_clock(tmp_path):
+    mesh = InProcessMesh()
+    mesh.join("a")
+    _, token = create_join_token(mesh.state, [CONTACT], until=1e9)
+    with pytest.raises(RingriftError, match="this token expired"):
+        redeem_join_token(tmp_path, token, now=2e9)
+    invitation, token = create_join_token(mesh.state, [CONTACT], until=1e9, rented=True, tls=True)
+    redeem_join_token(tmp_path / "new" / "node", token, now=2e9)
+    assert invitation.origin == "rented"
+    assert load_pins(tmp_path / "new" / "node") == {"a": node_key("a").text}
+
+
+def test_a_view_token_and_a_folder_with_a_key_are_refused_with_advice(tmp_path):
+    with pytest.raises(RingriftError, match="only opens the dashboard"):
+        redeem_join_token(tmp_path, f"{VIEW_TOKEN_PREFIX}abc")
+    load_or_create_key(tmp_path)
+    _, token = create_join_token(InProcessMesh().state, [CONTACT], until=1e9)
+    with pytest.raises(RingriftError, match="a node has already used this folder"):
+        redeem_join_token(tmp_path, token)

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,12 +12,15 @@ from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.cluster_state import ClusterState
 from p2p.auth.node_key import load_or_create_key
+from p2p.membership.join import stored_membership
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT
 from p2p.node.data_folder import open_stopped_node_state
 from p2p.node.orchestrator import run_node_without_http
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.scripted_parts import MemoryStore, on_virtual_time
 
 
 def settings_of(folder: Path) -> Settings:
@@ -104,3 +108,28 @@ def test_a_damaged_key_ends_the_start_with_what_to_do(tmp_path: Path):
     (tmp_path / "identity" / "node.key").write_bytes(b"x")
     with pytest.raises(StorageError, match="is damaged; restore it from a backup"):
         life(tmp_path)
+
+
+@pytest.mark.parametrize(("members", "schema"), [("", 2), ("a", 1)])
+@on_virtual_time
+async def test_only_an_empty_log_is_founded_at_the_newest_schema(members, schema):
+    cluster = StateBuilder(schema=1)
+    for name in members:
+        cluster.join(name)
+    founder = SimpleNamespace(propose=lambda command: asyncio.sleep(0, cluster.do(command)))
+    await stored_membership.load_or_create_cluster_id(cluster, MemoryStore(), founder, None, "c" * 32, schema=2)
+    assert cluster.state.schema_version == schema
+
+
+@on_virtual_time
+async def test_a_damaged_adoption_is_an_error_because_a_second_one_could_split_the_cluster():
+    with pytest.raises(StorageError, match="not a valid cluster id"):
+        await stored_membership.load_adopted_id(MemoryStore(adopted="damaged"))
+
+
+@on_virtual_time
+async def test_new_own_addresses_come_before_earlier_ones():
+    store = MemoryStore()
+    for address in ("a:1", "b:1", "b:1"):
+        await stored_membership.add_own_addresses(store, (address,))
+    assert await stored_membership.load_own_addresses(store) == ("b:1", "a:1")

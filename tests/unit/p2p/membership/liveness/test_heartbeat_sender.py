@@ -22,6 +22,7 @@ from managers.state.state_machine import StateMachine
 from p2p.api.peer.liveness import heartbeat_handlers
 from p2p.membership.liveness.heartbeat_sender import (
     BAD_BODY,
+    CALL_MAX_S,
     PATH,
     Clocks,
     HeartbeatResponse,
@@ -29,8 +30,10 @@ from p2p.membership.liveness.heartbeat_sender import (
     RoundTripAndSkew,
 )
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 from tests.support.nodes.lone_node import StubNode
+from tests.support.nodes.scripted_parts import call_later, elapsed_s, on_virtual_time, run_services
 from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport, ReleasedResponse
@@ -429,3 +432,65 @@ def test_conditions_go_only_to_a_leader_that_has_said_that_it_reads_them():
         assert [len(report.conditions) for _, report in cluster.asked] == [0, 1, 0, 0]
 
     run(test)
+
+
+class IdleWorker(StateBuilder):
+    """A worker that has a lease of 400 s, and its leader, which takes a second to respond."""
+
+    error = None
+
+    def __init__(self):
+        super().__init__("v")
+        self.join()
+        self.do(leads("v", 1))
+        self.sent_at = []
+        self.measured = []
+        self.snapshot_listeners = []
+        self.on_snapshot = self.snapshot_listeners.append
+        self.on_applied = lambda _listener: None
+        clocks = Clocks(lambda: WALL, lambda: 1000 + elapsed_s())
+        self.sender = HeartbeatSender("w", self, self, self.report, clocks, 400.0, is_calm=lambda: True)
+
+    def report(self, measured):
+        self.measured.append(measured)
+        return NodeReport(session=1, versions=OWN_VERSIONS)
+
+    async def request(self, *_, timeout_s, **__):
+        assert timeout_s <= CALL_MAX_S
+        self.sent_at.append(elapsed_s())
+        await asyncio.sleep(1)
+        if self.error:
+            raise self.error
+        return HeartbeatResponse(epoch=1, wall=WALL, known=True).model_dump_json()
+
+
+@pytest.mark.parametrize("change", ["", "leader", "settings"])
+@on_virtual_time
+async def test_a_snapshot_with_another_leader_or_other_settings_triggers_a_heartbeat(change):
+    worker = IdleWorker()
+    async with run_services(worker.sender):
+        (listener,) = worker.snapshot_listeners
+        before = worker.state
+        worker.join("u")
+        if change == "leader":
+            worker.do(leads("u", 2))
+        if change == "settings":
+            worker.configure({})
+        call_later(20, listener, 7, before, worker.state)
+        await asyncio.sleep(50)
+    assert worker.sent_at == ([0, 20] if change else [0])
+
+
+@on_virtual_time
+async def test_an_idle_node_skips_no_heartbeat_after_a_refusal_and_forgets_it_once_it_is_heard():
+    worker = IdleWorker()
+    worker.error = CallRefusedError("v", 409, "not_leader", "it does not lead", {})
+    async with run_services(worker.sender):
+        await asyncio.sleep(50)
+        assert worker.sender.refusals == {"not_leader"}
+        worker.error = None
+        await asyncio.sleep(100)
+    assert worker.sent_at == [0, 100]
+    assert (worker.sender.refusals, worker.sender.answer.known) == (set(), True)
+    await worker.sender.send()
+    assert worker.measured[-1] == RoundTripAndSkew(1.0, 0.5)

@@ -2,13 +2,17 @@
 
 import asyncio
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import RemoveMember, SetVoters
-from p2p.membership.liveness.removal_detector import MembershipStatus, OwnRemovalDetector
+from managers.state.commands import RemoveMember, SetVoters, TakeRole
+from managers.state.records.members import LEADER
+from p2p.membership.liveness.removal_detector import MembershipStatus, OwnRemovalDetector, require_not_removed
+from p2p.membership.repair.stopped_node import GUEST_FACT, REMOVED_FACT
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder
 
 HOUR_S = 3600.0
@@ -96,3 +100,29 @@ def test_a_node_that_was_away_for_long_was_forgotten(forget_after_s: float, expe
     looks(watch, state())
     others.now += HOUR_S
     assert looks(watch, state(), "no voter has responded") is expected
+
+
+def test_a_node_that_was_in_contact_until_now_was_removed_however_long_it_has_run():
+    others = Others()
+    detector = others.watch()
+    for _ in range(2):
+        others.now += 2 * HOUR_S
+        looks(detector, state())
+    assert looks(detector, state(member=False), "no leader") is MembershipStatus.REMOVED
+
+
+@pytest.mark.parametrize("voters", [(), ("a", "n")])
+def test_in_a_pair_the_word_of_the_leader_is_enough(voters):
+    cluster = StateBuilder()
+    for node in "an":
+        cluster.join(node)
+    cluster.do(TakeRole(role=LEADER, node="a", session=1, lease_s=60))
+    if voters:
+        cluster.do(SetVoters(voters=voters))
+    assert looks(Others({"a": UNKNOWN}).watch(), cluster.state, "no leader") is MembershipStatus.REMOVED
+
+
+@pytest.mark.parametrize(("is_guest", "advice"), [(True, "tokens use"), (False, "voters leave")])
+def test_a_removed_node_refuses_to_start_and_says_how_to_return(is_guest, advice):
+    with pytest.raises(RingriftError, match=advice):
+        require_not_removed({REMOVED_FACT: True, GUEST_FACT: is_guest}, Path("data"))

@@ -12,7 +12,8 @@ from managers.machine.state_manager import StateManager
 from p2p.cli.node import app
 from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, save_adopted_id
-from p2p.membership.repair.leave_cluster import lock_adopted_id
+from p2p.membership.repair.leave_cluster import lock_adopted_id, lock_and_plan_leave
+from p2p.membership.repair.stopped_node import write_node_facts
 from ringrift_core.errors import RingriftError
 
 ADOPTION = AdoptedClusterId(cluster_id="d" * 32, proposer="p")
@@ -80,3 +81,21 @@ def test_where_the_log_is_lost_it_stays(tmp_path: Path):
 def test_a_folder_without_a_node_is_told(tmp_path: Path):
     with pytest.raises(RingriftError, match="--data-dir"):
         known(tmp_path)
+
+
+def test_leaving_warns_of_each_copy_of_the_state_that_is_set_aside(tmp_path):
+    folder = NodeFolder(tmp_path)
+    folder.node_state.parent.mkdir()
+    write_node_facts(folder, {"session": 1})
+    folder.group.mkdir(parents=True)
+    (folder.log / "lock").touch()
+    with lock_and_plan_leave(tmp_path) as plan:
+        assert (plan.node, plan.cluster_id, plan.logs) == ("", "", ("a voter's log",))
+
+    folder.state_copy.parent.mkdir()
+    folder.state_copy.touch()
+    (folder.log / "log-1").touch()
+    with lock_and_plan_leave(tmp_path) as plan:
+        _, warning, outcome = plan.summary_lines()
+    assert "a voter's log and the log of a single-node cluster and a copy of the state" in warning
+    assert "it will forget its cluster" in outcome

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -36,8 +37,10 @@ from p2p.membership.repair.quorum_recovery import (
     LOST,
     SEQ_LEAP,
     lock_and_plan_recovery,
+    read_earlier_cluster_ids,
     recover_as_new_cluster,
     replay_log,
+    write_lineage,
 )
 from p2p.membership.repair.stopped_node import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
@@ -102,6 +105,7 @@ def check_alone(folder: NodeFolder, cluster_id: str) -> None:
     assert state.halt.reason == "late"
     assert state.learner(GAME).champion == NET
     assert state.seq == led().state.seq + 1 + SEQ_LEAP
+    assert read_earlier_cluster_ids(folder, cluster_id) == (OLD,)
     facts = read_node_facts(folder)
     names = (CLUSTER_ID_FACT, NAME_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT)
     assert {name: facts.get(name) for name in names} == {
@@ -119,6 +123,10 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
         assert (found.node, found.version, found.uncertain, found.voters) == ("b", 42, 1, ("a", "b", "c"))
         text = "\n".join(found.summary_lines())
         assert f"{GAME} {NET[:10]}" in text
+        assert {"members: a, b, c", f"node b of the cluster {OLD}; voters: a, b, c"} <= set(found.summary_lines())
+        assert "changes committed without this node will be lost" in text
+        assert "empty disk" not in text
+        assert "empty disk" in "\n".join(replace(found, is_incomplete=True).summary_lines())
         assert "the last 1 commands may not have been committed" in text
         assert {path.name: path.read_bytes() for path in folder.group.iterdir() if path.name != "lock"} == {
             name: content for name, content in before.items() if name != "lock"
@@ -150,6 +158,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
         assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.VOTER
     with lock_and_plan_recovery(tmp_path) as found:
         assert found.interrupted == (step == "write_node_facts")
+        assert found.uncertain == (0 if found.interrupted else len(LATE))
         done = recover_as_new_cluster(found, AT)
     assert f"group.{LOST}-20260131T120005Z" in names(folder)
     assert done.archived.name.startswith(f"group.{LOST}-")
@@ -286,3 +295,13 @@ def test_facts_are_kept_by_the_same_file_that_a_node_has(tmp_path: Path):
             return await kept.load_state()
 
     assert asyncio.run(read()) == read_node_facts(folder) == {"a": 1}
+
+
+def test_a_lineage_counts_only_for_its_own_cluster_and_must_be_readable(tmp_path):
+    folder = NodeFolder(tmp_path)
+    assert read_earlier_cluster_ids(folder, "new") == ()
+    write_lineage(folder, "new", [OLD])
+    assert read_earlier_cluster_ids(folder, "other") == ()
+    folder.cluster_lineage.write_text("{")
+    with pytest.raises(StorageError, match="damaged"):
+        read_earlier_cluster_ids(folder, "new")

@@ -174,3 +174,24 @@ def test_a_node_that_does_not_vote_repeats_the_leader():
     found = merge_voter_reports(own, {"a": leader, **{node: UnreachableError(node, "it is down") for node in "bc"}}, {})
     assert (found.waits_for, [it.missing_s for it in found.voters]) == ("for b", [None, 30.0, None])
     assert {it.connected for it in found.voters} == {None}
+
+
+def test_members_that_do_not_fit_into_one_round_are_queried_in_turn(monkeypatch):
+    monkeypatch.setattr("p2p.membership.voters.demotion_detector.QUERIED_MAX", 2)
+    others = Others({})
+    detector = others.removal(standing("c", "ac"))
+    for _ in range(3):
+        looks(others, detector, later_s=LEADERLESS_S + PAUSE_S)
+    assert (others.asked, detector.message) == (["a", "b", "a", "w"], "")
+
+
+def test_the_newest_proof_is_quoted_and_its_contacts_are_learned():
+    contact = NodeContact(node="e", address="e:1")
+    others = Others({"a": standing("a", "abd"), "d": standing("d", "ade", version=20, contacts=(contact,))})
+    detector = others.removal()
+    looks(others, detector)
+    assert looks(others, detector, later_s=LEADERLESS_S)
+    assert "d reports that the voters are a, d, e" in detector.message
+    assert contact in others.apply_page
+    looks(others, detector, leaderless=False)
+    assert detector.message == ""

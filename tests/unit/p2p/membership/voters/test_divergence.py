@@ -8,13 +8,17 @@ import pytest
 from managers.state.cluster_state import ClusterState
 from managers.state.state_machine import StateMachine
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus
+from p2p.membership.voters import divergence
 from p2p.membership.voters.divergence import (
+    DIGESTS_MAX,
     PERIOD_S,
+    QUIET_S,
     RESYNC_INTERVAL_S,
     DivergenceChecker,
     differs_from_majority,
 )
 from p2p.transport.client.signed_calls import CallTimeoutError
+from tests.support.nodes.scripted_parts import on_virtual_time
 
 A, B = "a" * 64, "b" * 64
 
@@ -37,6 +41,7 @@ class Node:
         self.others = others
         self.state = ClusterState(voters=("a", "b", "c"))
         self.version = 5
+        self.queried = []
         self.engine = Renewed()
         self.applied: Any = None
         given: Any = (self, self)
@@ -46,7 +51,7 @@ class Node:
         self.applied = listener
 
     def on_snapshot(self, listener: Any) -> None:
-        pass
+        self.replaced = listener
 
     def apply(self, **change: Any) -> None:
         before, self.state = self.state, self.state.model_copy(update=change)
@@ -54,6 +59,7 @@ class Node:
         self.applied(before, self.state, None)
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
+        self.queried.append(node)
         if node not in self.others:
             raise CallTimeoutError(node, "no answer")
         return self.others[node].check.own_digests.model_dump_json().encode()
@@ -108,3 +114,49 @@ def test_the_latest_version_that_most_voters_know_counts():
     assert differs_from_majority({1: A}, [{1: B}, {1: B}, {1: A}], 3)
     assert not differs_from_majority({1: A, 2: A}, [{1: B, 2: A}, {1: B, 2: A}, {}], 3)
     assert not differs_from_majority({3: A}, [{1: B}, {1: B}], 3)
+
+
+async def compare_after(node, *pauses_s):
+    for pause_s in pauses_s:
+        node.now += pause_s
+        await node.check.compare_with_voters()
+    return list(node.check.own_digests.digests)
+
+
+@on_virtual_time
+async def test_voters_are_queried_in_turn_once_a_period_until_a_majority_shares_the_latest_digest():
+    node, peer = group("ab").values()
+    for _ in range(2):
+        node.queried.clear()
+        await compare_after(peer, 1, QUIET_S)
+        await compare_after(node, 1, QUIET_S, 1)
+        assert node.queried == ["c"]
+        await compare_after(node, PERIOD_S, PERIOD_S, PERIOD_S)
+        assert node.queried == ["c", "b"]
+        node.apply(seq=node.version)
+        peer.apply(seq=peer.version)
+
+
+@on_virtual_time
+async def test_the_last_state_of_each_recent_period_has_a_digest_until_a_snapshot_replaces_them():
+    node = Node("a", {})
+    last_versions = []
+    for period in range(1, DIGESTS_MAX + 2):
+        last_versions.append(node.version)
+        node.apply(now=period * PERIOD_S)
+        node.apply(now=period * PERIOD_S + 1)
+        assert await compare_after(node, 1) == last_versions[-DIGESTS_MAX:]
+    node.apply(now=100 * PERIOD_S)
+    node.replaced()
+    assert await compare_after(node, 1) == []
+
+
+@on_virtual_time
+async def test_a_large_state_gets_digests_half_as_often(monkeypatch):
+    node = Node("a", {})
+    monkeypatch.setattr(divergence, "LARGE_BYTES", len(StateMachine().dump(node.state)))
+    assert await compare_after(node, 100, QUIET_S) == [5]
+    node.apply(now=1.0)
+    node.apply(now=PERIOD_S)
+    assert await compare_after(node, 1, QUIET_S) == [5]
+    assert await compare_after(node, QUIET_S) == [5, 7]

@@ -211,3 +211,43 @@ def test_a_renamed_log_is_opened_again(tmp_path):
         (tmp_path / NAME).rename(tmp_path / "rotated")
         file.emit(logging.makeLogRecord({"msg": "after"}))
     assert [(tmp_path / it).read_text() for it in ("rotated", NAME)] == ["before\n", "after\n"]
+
+
+def test_a_renewed_secret_is_hidden_and_logging_is_restored_afterwards(tmp_path, caplog):
+    caplog.set_level(logging.ERROR)
+    caplog.set_level(logging.NOTSET, "aiohttp")
+    root = logging.getLogger()
+    handlers = list(root.handlers)
+    with log_to_folder(tmp_path / "new", debug=True):
+        coordination_log.add_log_secrets(["the-renewed-token"])
+        logging.getLogger("aiohttp").info("noise")
+        logger.info("got the-renewed-token")
+    (line,) = lines(tmp_path / "new")
+    assert "got ***" in line
+    assert (root.level, root.handlers) == (logging.ERROR, handlers)
+
+
+def test_a_queued_record_holds_only_text_and_a_loss_is_mentioned_once():
+    waiting = queue.Queue(1)
+    handler = BoundedQueueHandler(waiting)
+    record = logging.makeLogRecord({"msg": "failed", "exc_info": (OSError, OSError("disk"), None), "fields": {"n": 1}})
+    handler.emit(record)
+    handler.emit(record)
+    handler.drop_one_if_full()
+    for text in ("failed [1 lines before this one were lost]", "failed"):
+        handler.emit(record)
+        queued = waiting.get_nowait()
+        assert (queued.msg, queued.exc_info, queued.exc_text, queued.fields) == (
+            text,
+            None,
+            "OSError: disk",
+            {"n": "1"},
+        )
+
+
+def test_lines_go_to_the_new_file_that_logrotate_has_created(tmp_path):
+    with closing(RotatingLogHandler(tmp_path / NAME)) as handler:
+        (tmp_path / NAME).rename(tmp_path / "rotated")
+        (tmp_path / NAME).touch()
+        handler.emit(logging.makeLogRecord({"msg": "next"}))
+    assert lines(tmp_path) == ["next"]

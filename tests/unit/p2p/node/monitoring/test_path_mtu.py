@@ -6,7 +6,9 @@ import pytest
 
 from p2p.node.monitoring import path_mtu
 from p2p.node.monitoring.path_mtu import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
-from p2p.transport.path_mtu import MtuBlackHole
+from p2p.transport.path_mtu import SEGMENT_BYTES_MIN, MtuBlackHole
+from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.unit.p2p.node.test_cluster_link import build_link
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
 
@@ -79,3 +81,43 @@ def test_many_failed_calls_cause_few_probes(paths):
 def test_a_node_that_keeps_failing_does_not_keep_the_other_paths_from_being_probed(paths):
     paths.watch.pop_failed_nodes = lambda: {"c"}
     assert "b:1" in paths.rounds(ROUTINE_ROUNDS)
+
+
+@on_virtual_time
+async def test_requests_use_small_segments_while_a_path_is_lossy(monkeypatch):
+    monitor = PathMtuMonitor(["seed:1"], None)
+    monitor.attach_cluster(build_link("a", "b"))
+    network = Paths(monitor)
+    network.lossy = {"seed:1", "a:8770", "b:8770"}
+    loss = MtuBlackHole("ip", 1260, 1300, outward=True, inward=False)
+    monkeypatch.setattr(path_mtu, "PathMtuProbe", network)
+    monkeypatch.setattr(Probe, "measure_mtu", lambda _: asyncio.sleep(1.5, loss))
+    async with monitor.running():
+        limits = path_mtu.SEGMENT_LIMITS.get()
+        for segment_bytes in (SEGMENT_BYTES_MIN, 1260):
+            await asyncio.sleep(1)
+            assert limits == {"seed:1": segment_bytes, "b:8770": segment_bytes}
+        assert {condition.message.split()[-1] for condition in monitor.conditions("a")} == {"seed:1", "b"}
+
+        monitor.peers.clear()
+        network.lossy.clear()
+        await asyncio.sleep(ROUTINE_ROUNDS * path_mtu.ROUND_S)
+        assert "b:8770" not in limits
+        assert monitor.conditions("a") == ()
+    assert not path_mtu.SEGMENT_LIMITS.get(None)
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+def test_a_new_address_is_probed_at_once_only_while_some_path_is_lossy(paths):
+    paths.watch.peers.add("new:1")
+    paths.lossy = {"c:1"}
+    paths.failed = {"c"}
+    assert paths.rounds(1) == ["c:1"]
+    paths.watch.peers.add("new:2")
+    assert paths.rounds(1) == ["new:1", "new:2"]
+
+
+def test_a_probe_without_a_result_is_repeated_in_the_first_rounds(paths, monkeypatch):
+    monkeypatch.setattr(Probe, "drops_large_packets", lambda _: asyncio.sleep(0))
+    paths.watch = PathMtuMonitor(["starting:1"], None)
+    assert len(paths.rounds(FIRST_MAX + 1)) == FIRST_MAX
