@@ -6,9 +6,14 @@ import shutil
 import subprocess
 import sys
 from importlib import import_module
+from importlib.util import module_from_spec
+from types import SimpleNamespace
+
+import pytest
 
 from managers.promotion.records import PromotionRequest
 from p2p.api.routes import find_route
+from ringrift_core import released_names
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.released_names import ENTRIES, parse_attributes, parse_entry
 from tests.conformance.result_types import attributes
@@ -84,3 +89,42 @@ def test_a_folder_that_git_left_behind_does_not_hide_a_moved_package(tmp_path):
     (tmp_path / "managers" / "launcher" / "__pycache__").mkdir(parents=True)
     done = run("from managers.launcher import LocalLauncher", env=os.environ | {"PYTHONPATH": str(tmp_path)}, cwd="/")
     assert done.returncode == 0, done.stderr
+
+
+@pytest.fixture
+def finder(monkeypatch):
+    """A newly installed finder for a table in which `old.moved` is now `json`."""
+    entries = {
+        "old.moved": " json\n  parse loads",
+        "old.kept": "\n  parse json:loads\n  Net.arch size",
+        "foreign.moved": " json",
+    }
+    monkeypatch.setattr(released_names, "ENTRIES", entries)
+    monkeypatch.setattr(released_names, "FINDER", released_names.ReleasedNames())
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    monkeypatch.setitem(sys.modules, "old", SimpleNamespace(__path__=[]))
+    released_names.install_released_names("old")
+    return sys.meta_path[0]
+
+
+def load_released(finder, name, folder):
+    spec = finder.find_spec(name, [str(folder)])
+    module = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def test_a_moved_module_lists_its_former_and_its_public_names(finder, tmp_path):
+    (tmp_path / "moved").mkdir()
+    module = load_released(finder, "old.moved", tmp_path)
+    assert module.parse(module.dumps([1])) == [1]
+    assert {"parse", "dumps"} <= set(dir(module))
+    assert not hasattr(module, "__path__")
+    assert finder.find_spec("foreign.moved", []) is finder.find_spec("old.unknown", []) is None
+
+
+def test_a_module_in_its_place_gains_only_its_former_names(finder, tmp_path):
+    (tmp_path / "kept.py").write_text("class Net: size = 'nano'")
+    module = load_released(finder, "old.kept", tmp_path)
+    assert (module.parse("1"), module.Net.arch) == (1, "nano")
+    assert not hasattr(module, "__all__")

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
@@ -17,6 +18,7 @@ import pytest
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gate import gauntlet
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.gate.verification import check_gauntlet, check_match
 from ringrift_core.evaluation.matches import runner as match
@@ -388,3 +390,41 @@ def test_a_first_candidate_plays_the_ablations_in_every_game(tmp_path, key, chan
     if roles:
         last = opponents[-1].agent.identity
         assert (last.sha256, last.sims, last.search) == (UNIFORM_DIGEST, 64, asked.search)
+
+
+@pytest.mark.parametrize(
+    ("store_ablations", "passes", "stored_rows"),
+    [(True, (True, False), [2]), (False, (True, True), [1]), (False, (True, False), []), (False, (False,), [1])],
+)
+def test_leaving_out_the_ablations_never_turns_a_failure_into_a_pass(
+    tmp_path, monkeypatch, store_ablations, passes, stored_rows
+):
+    written = []
+
+    def write(_folder, result):
+        written.append(len(result.rows))
+        return Path("name.json")
+
+    monkeypatch.setattr(job, "write_gauntlet", write)
+    monkeypatch.setattr(job, "record_stem", lambda _: "name")
+    monkeypatch.setattr(job, "oldest_format", lambda *_: "old")
+    outcomes = zip((OpponentRole.RANDOM, OpponentRole.NO_NET), passes, strict=False)
+    rows = tuple(SimpleNamespace(opponent=role, passes=passed) for role, passed in outcomes)
+    result = job.GauntletResult.model_construct(rows=rows, candidate=None)
+    assert job.store_result(spec(tmp_path, store_ablations=store_ablations), result) == "name"
+    assert written == stored_rows
+
+
+def test_used_parts_are_counted_and_refused_ones_reported(tmp_path, monkeypatch):
+    monkeypatch.setattr(job, "FileChunkSource", lambda _path, on_refused: on_refused)
+    monkeypatch.setattr(job, "HelperHooks", lambda *hooks: hooks)
+    reports = []
+    on_refused, _, on_used = job._HelperPartReporter(reports.append).make_helper_hooks(spec(tmp_path, parts=tmp_path))
+    on_used()
+    on_refused("abc", "illegal move")
+    on_used()
+    assert reports == [
+        {"event": "taken", "parts": 1},
+        {"event": "refused", "part": "abc", "reason": "illegal move"},
+        {"event": "taken", "parts": 2},
+    ]

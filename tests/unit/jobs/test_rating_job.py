@@ -12,11 +12,14 @@ from managers.state.records.ladder_ratings import RatingLink, RatingTask
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gate.verification import check_match
 from ringrift_core.evaluation.matches.match_file import read_rated_matches
+from ringrift_core.evaluation.ratings.estimates import EloEstimate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import rating
+from ringrift_core.jobs.spec import RatingSpec
 from ringrift_core.players.ladder import REFERENCE, ladder_rungs
 from ringrift_core.players.names import EXPERT_V1, EXPERT_V2, expert_net_path
 from tests.support.builders.cluster_state import A, B, StateBuilder
+from tests.unit.evaluation.match_fixtures import weak
 
 GAME = "square8_2p"
 
@@ -63,3 +66,36 @@ def test_a_link_plays_like_a_rung_and_adds_its_error(tmp_path, monkeypatch):
 def test_an_unknown_bundled_net_is_refused(tmp_path):
     with pytest.raises(InvalidArgumentError, match="expert-v99 is not on this release's ladder"):
         play(prepare(tmp_path, bundled="expert-v99")[1])
+
+
+@pytest.mark.parametrize(
+    ("quick", "passes", "shares"), [(True, True, [0.8, rating.SHARE_MAX]), (False, False, [0.2, 0.3])]
+)
+def test_a_match_grows_by_chunks_to_whole_blocks_and_reports_its_progress(tmp_path, monkeypatch, quick, passes, shares):
+    def play_two_chunks(opponents, bundled, _games, play_chunk, quick):
+        assert opponents[f"link.pth:{rating.NET_SIMS}"].elo == 3000
+        assert [sum(play_chunk(bundled)) for _ in range(2)] == [2, 3]
+        return EloEstimate(elo=1000, margin=50)
+
+    monkeypatch.setattr(rating, "rate_against_nearest", play_two_chunks)
+    monkeypatch.setattr(rating, "load_agent", lambda *_, **__: weak())
+    monkeypatch.setattr(rating, "_passes_ablations", lambda *_: passes)
+    monkeypatch.setattr(rating, "CHUNK_GAMES", 4)
+    monkeypatch.setattr(rating, "NEAREST", 3)
+    links = [{"net": "link.pth", "elo": 3000, "margin": 10}]
+    spec = RatingSpec(
+        kind="rating",
+        game="hex8_2p",
+        model="net.pth",
+        links=links,
+        games=5,
+        quick=quick,
+        out=tmp_path,
+        work=tmp_path,
+        seed=1,
+    )
+    reports = []
+    rating.run_rating(spec, reports.append, lambda: False)
+    *progress, done = reports
+    assert [report["share"] for report in progress] == shares
+    assert (done["games"], done["vs_bundled"]["even_share"], done["fails_no_net_baseline"]) == (6, 0.5, not passes)

@@ -11,6 +11,7 @@ from ringrift_core.game import Game
 from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
 from tests.support.builders.played_games import shard_metadata
 
+PLAYER = {"name": "net", "sha256": "a" * 64}
 PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}
 
 
@@ -53,6 +54,20 @@ def test_what_is_no_manifest_is_refused(content, message):
         ({"version": 2, "parts": [PART, {**PART, "stem": "x"}]}, "parts.stem"),
         ({"version": 2, "parts": [PART, PART]}, "do not add up to those of the shard"),
         ({"parts": [PART, PART]}, "unknown keys: parts"),
+        ({"version": 2, "parts": 2}, "parts: must be a list of 2"),
+        ({"version": 2, "parts": [PART, {**PART, "stem": 5}]}, "parts.stem"),
+        ({"version": 2, "parts": [PART, {**PART, "games": -1}]}, "parts.games"),
+        ({"version": 2, "parts": [PART, {**PART, "games": 0.0}]}, "parts.games"),
+        ({"version": 2, "parts": [PART, {**PART, "games": 0, "samples": 3}]}, "do not add up"),
+        ({"players": 1}, "must be a list"),
+        ({"players": [{**PLAYER, "takeovers": 1}]}, "one entry per game"),
+        ({"players": [{**PLAYER, "takeovers": [0, 0]}]}, "one entry per game"),
+        ({"players": [{**PLAYER, "takeovers": [4]}]}, "must be integers 0..3"),
+        ({"players": [{**PLAYER, "takeovers": [1.0]}]}, "must be integers 0..3"),
+        ({"blob": 1}, "blob.sha256: missing"),
+        ({"rules_digest": 1}, "rules_digest: must be 64 hex digits"),
+        ({"seed": 1 << 64}, "seed: must be an integer"),
+        ({"host": "a" * 1001}, "host: must be a printable string"),
         ({"version": True}, "version True"),
         ({"extra": 1}, "unknown keys: extra"),
         ({"blob": []}, "blob.sha256: missing"),

@@ -1,16 +1,21 @@
 """The games of many processes end up in few shards, each game once."""
 
+import fcntl
+import os
 import time
+from dataclasses import replace
 from itertools import count
 
 import pytest
 
 from managers.audit.shard_acceptance import JOB_LAG_S
+from ringrift_core.errors import StorageError
 from ringrift_core.selfplay import spool
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_manifest
 from ringrift_core.selfplay.spool import PACK_S, pack_spool
+from ringrift_core.storage import TEMP_PREFIX
 from tests.support.builders.training_shards import NOON, games, shard
 from tests.support.system.io_errors import unreadable
 
@@ -78,3 +83,31 @@ def test_an_unreadable_shard_waits_for_the_next_batch(tmp_path, suffix):
     assert packed_games(out) == [2]
     pack_spool(pool, out, time.time(), force=True)
     assert packed_games(out) == [1, 2]
+
+
+@pytest.mark.parametrize("limit", ["MERGED_SAMPLES_MAX", "GAMES_MAX", "BYTES_MAX"])
+def test_games_beyond_a_limit_of_the_format_begin_another_shard(tmp_path, monkeypatch, limit):
+    monkeypatch.setattr(spool, limit, 1)
+    fill(tmp_path / "spool", [0, 2])
+    assert len(pack_spool(tmp_path / "spool", tmp_path / "out", time.time())) == 2
+
+
+def test_packing_keeps_what_audits_need_and_clears_away_the_rest(tmp_path):
+    for hour in (0, 1):
+        shard(tmp_path, [replace(games()[hour], takeover=5 + hour)], hour=hour)
+    damaged = tmp_path / f"{'0' * 16}.json"
+    damaged.touch()
+    leftover = tmp_path / f"{TEMP_PREFIX}shard"
+    leftover.touch()
+    os.utime(leftover, (0, 0))
+    (packed,) = map(read_manifest, pack_spool(tmp_path, tmp_path / "out", NOON.timestamp() + 86_400))
+    assert sorted(packed.takeovers) == [5, 6]
+    assert (packed.header.created_at - NOON).total_seconds() == 3600 + spool.DATE_LAG_S
+    assert (tmp_path / "quarantine" / damaged.name).exists()
+    assert not leftover.exists()
+
+
+def test_only_one_process_at_a_time_has_the_spool(tmp_path):
+    refusal = pytest.raises(StorageError, match="cannot be read or written")
+    with refusal, spool.lock_spool(tmp_path), (tmp_path / spool.LOCK).open() as other:
+        fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -12,7 +12,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import InvalidArgumentError, StorageError
+from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -23,7 +24,9 @@ from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_io import read_shard
 from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished_file
-from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, replay_unfinished, write_unfinished
+from tests.support.builders import training_shards
+from tests.support.builders.played_games import shard_metadata
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW_S = time.time()
@@ -135,3 +138,31 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
     assert len(list_unfinished(tmp_path / "few")) == 2
     with pytest.raises(StorageError):
         store_unfinished_file(tmp_path / "few", b"anything")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "warning"),
+    [
+        (b"hex8_2p", b"square8_2p", ""),
+        (Game.RULES_DIGEST.encode(), b"0" * 64, ""),
+        (b"counts.npy", b"counts.bad", "digest does not match"),
+        (b"\n", b"\n" * 5000, "exceeds the limit"),
+    ],
+    ids=["other game", "other rules", "damaged", "too large"],
+)
+def test_a_foreign_or_damaged_file_is_deleted_and_gives_no_games(tmp_path, monkeypatch, caplog, old, new, warning):
+    write_unfinished(tmp_path, [replace(training_shards.games()[0], players=(0, 0))], shard_metadata())
+    (path,) = list_unfinished(tmp_path)
+    monkeypatch.setattr(unfinished_files, "BYTES_MAX", path.stat().st_size + 100)
+    path.write_bytes(path.read_bytes().replace(old, new, 1))
+    assert claim_unfinished(tmp_path, KEY, [NET], NOW_S) == []
+    assert not path.exists()
+    assert warning in caplog.text
+
+
+def test_a_policy_target_must_have_one_entry_for_each_legal_decision():
+    game = training_shards.games()[0]
+    forged = replace(game, targets=[game.targets[0], game.targets[1][1:]])
+    choice = np.flatnonzero(game.policy_target_mask)[1]
+    with pytest.raises(InvalidArgumentError, match=f"policy target of choice {choice} "):
+        replay_unfinished(GameBatch.start(KEY, 1), [forged])

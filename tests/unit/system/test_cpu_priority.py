@@ -4,11 +4,13 @@ import asyncio
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from managers.jobs.local.process_group import JOB_MARK_VAR, ProcessGroup
 from managers.serving.socket_process import open_socket_process
+from ringrift_core.system import cpu_priority
 from ringrift_core.system.cpu_priority import AUTOGROUP
 
 LOWER = (
@@ -40,3 +42,26 @@ def test_only_the_leader_of_a_session_lowers_its_priority(leads):
     before = AUTOGROUP.read_text().split()[-1]
     printed = subprocess.check_output([sys.executable, "-c", LOWER], start_new_session=leads, text=True, timeout=60)
     assert printed.split() == ["19", "19" if leads else before]
+
+
+@pytest.mark.parametrize(
+    ("before", "session", "after", "attempts"), [(3, 7, 10, ["10", "wait", "10"]), (15, 1, 15, [])]
+)
+def test_the_priority_never_rises_and_a_busy_autogroup_is_tried_again(monkeypatch, before, session, after, attempts):
+    increments = [before]
+    steps = []
+
+    def nice(increment):
+        increments.append(increment)
+        return sum(increments)
+
+    def write_text(text, encoding):
+        steps.append(text)
+        if "wait" not in steps:
+            raise BlockingIOError
+
+    monkeypatch.setattr(cpu_priority, "os", SimpleNamespace(nice=nice, getpid=lambda: 7, getsid=lambda _: session))
+    monkeypatch.setattr(cpu_priority, "time", SimpleNamespace(sleep=lambda _: steps.append("wait")))
+    monkeypatch.setattr(cpu_priority, "AUTOGROUP", SimpleNamespace(write_text=write_text))
+    cpu_priority.lower_priority(10)
+    assert (sum(increments), steps) == (after, attempts)

@@ -1,5 +1,8 @@
 """Precision and threads of a run: what is allowed, timed, and chosen."""
 
+from contextlib import contextmanager
+from types import SimpleNamespace
+
 import pytest
 import torch
 
@@ -158,3 +161,42 @@ def test_a_run_that_may_have_one_thread_keeps_what_it_began_with(monkeypatch):
     machine = Machine(monkeypatch, {1: 8.0})
     machine.learn(ThreadTuner(1, 1), 100.0)
     assert machine.used == [0, 1]
+
+
+@pytest.mark.parametrize(("speed", "samples"), [(10.0, 16), (500.0, 100), (10_000.0, 256)])
+def test_a_slow_net_is_timed_with_part_of_a_batch(monkeypatch, steps, speed, samples):
+    sizes = []
+
+    def time_steps(_steps, precision, _threads, rows):
+        sizes.append(rows)
+        return TunedSettings(precision, 256, speed)
+
+    monkeypatch.setattr(TrainingStepBenchmark, "time_steps", time_steps)
+    benchmark_training(steps, TuningOptions("fp32", 1))
+    assert sizes == [16, samples]
+
+
+@pytest.mark.parametrize(("allowed", "chosen"), [(("auto", 1), ("bf16", 1)), (("fp32", 2), ("fp32", 2))])
+def test_a_choice_of_either_precision_or_threads_is_measured(tmp_path, monkeypatch, steps, allowed, chosen):
+    machine(monkeypatch, NEW, FOUR_CORES)
+    monkeypatch.setattr(autotune, "load_or_measure", lambda _key, _device, measure: measure())
+    tuned = tune_training_settings(steps, TuningOptions(*allowed), tmp_path / "tuned.json")
+    assert (tuned.precision, tuned.threads) == chosen
+
+
+@pytest.mark.parametrize(("device", "expected"), [("cpu", [1, "quiet", 8]), ("cuda", [8, "wait", "quiet", 8, "wait"])])
+def test_other_jobs_pause_only_after_the_warm_up_and_a_gpu_is_waited_for(monkeypatch, device, expected):
+    events = []
+    threads = []
+
+    @contextmanager
+    def quiet():
+        events.append("quiet")
+        yield
+
+    monkeypatch.setattr(autotune, "Trainer", lambda *_, **__: SimpleNamespace(step=lambda rows, _: events.append(rows)))
+    monkeypatch.setattr(autotune, "measure_throughput", lambda once, *_, **__: once())
+    monkeypatch.setattr(autotune.cuda_devices, "synchronize", lambda _: events.append("wait"))
+    monkeypatch.setattr(torch, "set_num_threads", threads.append)
+    TrainingStepBenchmark(None, torch.device(device), 256, lambda rows: (rows, None), quiet).time_steps("fp32", 3, 8)
+    assert (events, threads) == (expected, [3])

@@ -1,10 +1,13 @@
 """Changes with the cosine of 0.1 that real training has, and falsified ones."""
 
+from contextlib import nullcontext
+
 import pytest
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.diloco_deltas import DeltaValidator, WeightDelta
+from ringrift_core.training.diloco_deltas import DeltaValidator, WeightDelta, read_weights, write_weights
+from ringrift_core.training.diloco_files import RoundHeader
 
 
 def validate(falsify, rounds: int) -> None:
@@ -32,3 +35,25 @@ def test_honest_changes_are_accepted():
 def test_falsified_changes_are_rejected(falsify, rounds, reason):
     with pytest.raises(StorageError, match=reason):
         validate(falsify, rounds)
+
+
+@pytest.mark.parametrize(
+    ("steps", "length", "reason"),
+    [(100, 3000, None), (100, 5000, "far larger"), (1, 0.5, None), (1, 0.05, "far smaller")],
+)
+def test_the_plausible_length_of_a_delta_depends_on_its_steps(steps, length, reason):
+    own = WeightDelta(torch.tensor([100.0]), 10)
+    with pytest.raises(StorageError, match=reason) if reason else nullcontext():
+        DeltaValidator().validate(WeightDelta(torch.tensor([length]), steps), own)
+
+
+def test_only_a_file_with_the_weights_of_this_net_is_read(tmp_path):
+    path = tmp_path / "weights"
+    with pytest.raises(StorageError, match="cannot be read"):
+        read_weights(path, 1000)
+    path.touch()
+    with pytest.raises(StorageError, match="not a file of weights"):
+        read_weights(path, 1000)
+    write_weights(path, RoundHeader(step=0, steps=1, seconds=1, learning_rate=1), torch.ones(1001))
+    with pytest.raises(StorageError, match="for a different net"):
+        read_weights(path, 1000)

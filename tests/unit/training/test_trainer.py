@@ -6,6 +6,7 @@ import sys
 from copy import deepcopy
 from dataclasses import fields
 from math import cos, pi
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -356,3 +357,93 @@ def test_bf16_trains_about_the_same_net(batches):
     assert all(one == pytest.approx(other, rel=0.02) for one, other in losses)
     assert losses[0][0] != losses[0][1]
     assert {it.dtype for it in half.net.parameters()} == {torch.float32}
+
+
+class SmallMemoryNet(Net):
+    """Records the sizes of the batches that fit."""
+
+    def __init__(self, samples_max):
+        super().__init__(ConfigKey.parse(KEY), "1x8", 2)
+        self.samples_max = samples_max
+        self.sizes = []
+
+    def to(self, *_, **__):
+        return self
+
+    def forward(self, inputs, **options):
+        if len(inputs.counts) > self.samples_max:
+            raise torch.OutOfMemoryError
+        self.sizes.append(len(inputs.counts))
+        return super().forward(inputs, **options)
+
+
+class FakeDataParallel:
+    """Like the real one with gloo, it cannot send the net's buffers."""
+
+    def __init__(self, net, **_):
+        assert net.ignored == [name for name, _ in net.named_buffers()]
+        self.net = net
+
+    @staticmethod
+    def _set_params_and_buffers_to_ignore_for_model(net, names):
+        net.ignored = names
+
+    def __call__(self, inputs, **options):
+        return self.net(inputs, **options)
+
+
+@pytest.fixture
+def start_gpu_rank(monkeypatch):
+    """Makes a trainer that computes on the CPU. Its peer has no fp16 and needs four parts per batch."""
+
+    def all_reduce(value, operation):
+        value.fill_(min(int(value), 0) if operation == "min" else max(int(value), 4))
+
+    precision = module.MixedPrecision
+    dist = SimpleNamespace(all_reduce=all_reduce, ReduceOp=SimpleNamespace(MIN="min", MAX="max"))
+    monkeypatch.setattr(module, "dist", dist)
+    monkeypatch.setattr(module, "DistributedDataParallel", FakeDataParallel)
+    monkeypatch.setattr(module, "MixedPrecision", lambda _device, dtype: precision(CPU, dtype))
+    return lambda net: Trainer(net, TrainerSettings(steps=10), torch.device("cuda"), distributed=True)
+
+
+@pytest.fixture
+def four_samples(batches):
+    inputs, targets = batches[0]
+    return next(split_micro_batches(inputs, targets, len(inputs.counts) // 4))[:2]
+
+
+def test_ranks_agree_on_their_split_in_a_trial_pass_and_never_change_it_alone(start_gpu_rank, four_samples, batches):
+    net = SmallMemoryNet(samples_max=2)
+    trainer = start_gpu_rank(net)
+    trainer.step(*four_samples)
+    assert net.sizes == [2, 2, 1, 1, 1, 1]
+    with pytest.raises(torch.OutOfMemoryError):
+        trainer.step(*batches[0])
+
+
+def test_a_gpu_without_memory_for_one_sample_fails(start_gpu_rank, four_samples, caplog):
+    with pytest.raises(torch.OutOfMemoryError):
+        start_gpu_rank(SmallMemoryNet(samples_max=0)).step(*four_samples)
+    assert "into 4 parts" in caplog.messages[-1]
+
+
+@pytest.mark.usefixtures("start_gpu_rank")
+@pytest.mark.parametrize("wanted", [True, False])
+def test_one_rank_without_fp16_rules_it_out_for_all(caplog, wanted):
+    assert not module.agree_on_fp16(wanted=wanted)
+    assert ("trains in fp32" in caplog.text) == wanted
+
+
+def test_the_losses_of_a_rank_count_by_its_share_of_an_uneven_batch(four_samples):
+    trainer = Trainer(Net(ConfigKey.parse(KEY), "1x8", 2), TrainerSettings(steps=10), CPU, loss_weight=0.5)
+    unweighted = float(trainer.validation_losses(*four_samples).total)
+    assert float(trainer.step(*four_samples).total) == pytest.approx(unweighted / 2, rel=1e-4)
+
+
+def test_merged_weights_replace_both_the_net_and_its_average():
+    trainer = Trainer(Net(ConfigKey.parse(KEY), "1x8", 2), TrainerSettings(steps=10), CPU)
+    merged = trainer.flat_weights() + 1
+    trainer.load_flat_weights(merged)
+    assert torch.equal(trainer.flat_weights(), merged)
+    assert all(map(torch.equal, trainer.net.parameters(), trainer.average.parameters()))

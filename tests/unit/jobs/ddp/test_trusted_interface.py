@@ -11,7 +11,7 @@ from managers.state.records.members import Member
 from p2p.training.trusted_network import duplicate_address_conditions
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.helper import read_host_endpoint
-from ringrift_core.jobs.ddp.trusted_interface import NetworkInterface, find_interface
+from ringrift_core.jobs.ddp.trusted_interface import NetworkInterface, find_interface, serve_tcp_store
 from ringrift_core.jobs.spec import DdpGroupSpec
 
 INTERFACES = {
@@ -69,3 +69,20 @@ def test_one_address_on_two_machines_is_reported(other_host, is_reported):
         for node, address in (("a", "192.0.2.1:8770"), ("b", f"{other_host}:8772"))
     )
     assert bool(list(duplicate_address_conditions(own, [own, other]))) == is_reported
+
+
+def test_an_interface_that_is_down_comes_last(monkeypatch):
+    monkeypatch.setitem(INTERFACES, "eth2", ["10.4.0.5"])
+    monkeypatch.setattr(psutil, "net_if_stats", lambda: {"eth1": SimpleNamespace(isup=False)})
+    assert find_interface("10.0.0.0/8", ["10.3.0.5"]).name == "eth2"
+
+
+@pytest.mark.parametrize(("address", "family"), [("127.0.0.1", "AF_INET"), ("::1", "AF_INET6")])
+def test_nccl_uses_the_family_of_the_trusted_address(address, family):
+    assert NetworkInterface("lo", address).gloo_nccl_environment({})["NCCL_SOCKET_FAMILY"] == family
+
+
+def test_a_store_serves_on_the_socket_that_it_is_given():
+    descriptor, port = NetworkInterface("lo", "127.0.0.1").listen_on_free_port()
+    store = serve_tcp_store(descriptor)
+    assert (store.host, store.port, store.add("counter", 2)) == ("127.0.0.1", port, 2)

@@ -15,7 +15,7 @@ from ringrift_core.jobs.runtime.gpu_priority import (
     SelfplayPauser,
     pause_other_gpu_jobs,
 )
-from ringrift_core.jobs.runtime.selfplay_quota import SelfplayProcessQuota
+from ringrift_core.jobs.runtime.selfplay_quota import WINDOW_STEPS, SelfplayProcessQuota
 
 
 class Clock:
@@ -143,3 +143,63 @@ def test_the_quota_keeps_a_run_fast_and_its_gpu_busy(gpu_ms):
         idle_s += 0 if quota.processes else step_s - gpu_ms / 1000
     assert steps * max(8, gpu_ms) / 1000 / now >= 0.85
     assert idle_s / now <= 0.1
+
+
+def test_the_lease_of_a_fast_run_lapses_soon_also_after_a_long_break(clock):
+    lease = GpuPriorityLease()
+    for _ in lease.renew_per_batch(range(3)):
+        clock.sleep(0.1)
+    clock.sleep(1)
+    assert not lease.is_held()
+    lease.renew()
+    lease.release()
+    lease.renew()
+    assert lease.is_held()
+    lease.release()
+    clock.sleep(100)
+    lease.renew()
+    clock.sleep(2)
+    assert not lease.is_held()
+
+
+def test_even_a_background_job_measures_only_after_the_others_have_paused(monkeypatch, clock):
+    monkeypatch.setenv(BACKGROUND_JOB, "1")
+    began = clock.now
+    pauser = SelfplayPauser()
+    with pause_other_gpu_jobs():
+        assert clock.now - began == gpu_priority.DRAIN_S
+        list(islice(pauser.iter_ticks_with_pauses(repeat([])), 2))
+        assert pauser.is_paused
+
+
+def test_a_match_gives_up_its_turn_without_resting_once_the_run_has_ended(clock):
+    run = GpuPriorityLease()
+    run.set_expiry_after(1)
+    with closing(GpuYieldThrottle(lambda: False)) as first, closing(GpuYieldThrottle(stop_after(9))) as second:
+        first()
+        clock.sleep(2)
+        began = clock.now
+        first()
+        first()
+        assert clock.now - began == pytest.approx(gpu_priority.POLL_S, abs=1e-4)
+        run.set_expiry_after(1)
+        assert not second()
+
+
+def test_a_match_that_cannot_take_turns_computes_anyway(caplog):
+    GpuPriorityLease().set_expiry_after(LEASE_MAX_S)
+    gpu_priority.gpu_lease_path(gpu_priority.TURN).mkdir()
+    assert not GpuYieldThrottle(stop_after(9))()
+    assert caplog.text.count("will not yield") == 1
+
+
+def test_the_quota_grows_ever_faster_and_falls_by_one_until_its_credit_is_used_up(clock):
+    quota = SelfplayProcessQuota()
+    quota.record_training_step(clock.now)
+    history = []
+    for window_s in (9, 1, 1, 1, 1, 1, 1, 1.2, 3):
+        for _ in range(WINDOW_STEPS):
+            clock.sleep(window_s / WINDOW_STEPS)
+            quota.record_training_step(clock.now)
+        history.append(quota.processes)
+    assert history == [0, 1, 2, 3, 5, 7, 10, 9, 6]

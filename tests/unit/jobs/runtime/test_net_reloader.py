@@ -8,8 +8,10 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 
 from ringrift_core.commands.net import create_net_file
+from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import selfplay as job
 from ringrift_core.jobs.runtime import net_reloader
@@ -18,9 +20,12 @@ from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.autotune import inference_settings, result_cache
 from ringrift_core.nn.autotune.inference_settings import random_positions
+from ringrift_core.nn.formats.checkpoint import Checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.play.recorded_game import read_game
-from ringrift_core.players.factory import load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_files import list_shard_paths
 from ringrift_core.selfplay.shard_io import read_shard
@@ -192,3 +197,26 @@ def test_a_guest_records_where_its_net_took_over_and_packs_all_when_it_ends(nets
     assert sum(it.counts.games for it in manifests) == GAMES
     assert 0 < sum(choice > 0 for manifest in manifests for choice in manifest.takeovers) < GAMES
     assert len(manifests) == sum(it["event"] == "shard" for it in reports) < reports[-1]["shards"]
+
+
+def test_an_evaluator_takes_the_next_weights_and_tries_its_fastest_precision_again(monkeypatch):
+    key = ConfigKey.parse("hex8_2p")
+    old, new = (Net(key, "1x8", 2) for _ in range(2))
+    checkpoint = Checkpoint(new, CheckpointMetadata(2, "2026-01-31T12:00:00+00:00"), "b" * 64)
+    tried = []
+
+    def fall_back(_net, _device, fastest):
+        tried.append(fastest)
+        return torch.float32
+
+    monkeypatch.setattr(net_reloader, "load_named_checkpoint", lambda *_: checkpoint)
+    monkeypatch.setattr(inference_settings, "choose_safe_dtype", fall_back)
+    evaluator = NetEvaluator(old, dtype=torch.int8)
+    player = NamedEvaluator("old", "a" * 64, evaluator, 64)
+    for _ in range(2):
+        player = net_reloader.load_next_net(player, "new.pth", key, "cpu")
+    positions = inference_settings.random_positions(new, 16)
+    assert evaluator.evaluate(positions).logits.tolist() == NetEvaluator(new).evaluate(positions).logits.tolist()
+    assert (player.sha256, tried) == ("b" * 64, [torch.int8, torch.int8])
+    with pytest.raises(InvalidArgumentError, match="cannot load a 2x8 net"):
+        evaluator.load_weights(Net(key, "2x8", 2), torch.float32)

@@ -5,9 +5,11 @@ from threading import Event
 
 import pytest
 
+from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune import compilation as torch_compile
 from ringrift_core.nn.autotune.compilation import background_heartbeat, compile_if_faster
-from ringrift_core.nn.autotune.inference_settings import make_evaluator
+from ringrift_core.nn.autotune.inference_settings import make_evaluator, random_positions
+from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_gpu import CARD
@@ -63,3 +65,21 @@ def test_signs_of_work_are_shown_for_a_limited_time(monkeypatch):
         assert enough.wait(60)
         assert not Event().wait(0.1)
     assert len(beats) == 3
+
+
+@pytest.mark.usefixtures("tuning_folder")
+@pytest.mark.parametrize(("gain", "batch_s"), [(2, 0.5), (1.02, 1)])
+def test_batches_take_the_compiled_time_until_the_gpu_is_released(card, monkeypatch, gain, batch_s):
+    def time_batch():
+        began = card.now_s
+        evaluator.evaluate(random_positions(evaluator.net, 4))
+        return round(card.now_s - began, 2)
+
+    monkeypatch.setattr("gc.collect", lambda: 0)  # a real collection takes longer than this test
+    card.launch_s = 1
+    card.compiled_gain = gain
+    evaluator = NetEvaluator(Net(ConfigKey.parse("hex8_2p"), "1x8", 2), CARD, batch=4)
+    compile_if_faster(evaluator, beat)
+    assert time_batch() == batch_s
+    evaluator.release_gpu_memory()
+    assert time_batch() == 1

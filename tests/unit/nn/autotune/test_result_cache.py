@@ -179,3 +179,19 @@ class TestKept:
         found = [load_or_pin_settings(path, "net on cpu", machine.measure) for _ in range(2)]
         assert found == 2 * [TunedSettings("fp32", 64, 100.0, 2)]
         assert machine.measured == 1
+
+
+@pytest.mark.usefixtures("tuning_folder")
+def test_a_measurement_that_kills_its_process_is_retried_ever_less_often():
+    safe = TunedSettings("fp32", 1, 0.0)
+
+    def crash():
+        raise SystemExit
+
+    def load(elapsed_s):
+        return load_or_measure("compiling", CPU, crash, lambda: START + elapsed_s, meanwhile=safe)
+
+    for crashed_at, retry_at in [(0, VALID_S), (VALID_S, 3 * VALID_S)]:
+        with pytest.raises(SystemExit):
+            load(crashed_at)
+        assert load(retry_at - 1) == safe

@@ -1,7 +1,9 @@
 """Compiled trunks: the same results, one compilation for all batch sizes, and a way on without a compiler."""
 
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -83,3 +85,30 @@ def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):
     with pytest.raises(torch.OutOfMemoryError):
         CompiledTrunk(frozen("hex8_2p"))(torch.zeros(COMPILED_BATCH_MIN, 32, 9, 9))
     assert said(caplog) == []
+
+
+@pytest.mark.parametrize(
+    ("error", "result", "log"),
+    [(None, "fused", ""), (OSError("no gcc\nmore"), "eager", "no gcc;"), (ImportError(), "eager", "ImportError;")],
+)
+def test_compiling_is_tried_once_and_only_for_large_batches(monkeypatch, caplog, error, result, log):
+    attempts = []
+
+    def compile_trunk(trunk, **_):
+        attempts.append(trunk)
+        if error:
+            raise error
+        return lambda _: "fused"
+
+    monkeypatch.setattr("torch.compile", compile_trunk)
+    monkeypatch.setattr(compiled_trunk, "use_compiler_cache", nullcontext)
+    trunk = compiled_trunk.CompiledTrunk(SimpleNamespace(trunk=lambda _: "eager"))
+    assert [trunk(range(size)) for size in (1, 256, 128, 1)] == ["eager", result, result, "eager"]
+    assert len(attempts) == 1
+    assert log in caplog.text
+
+
+@pytest.mark.parametrize(("installed", "description"), [("gcc", "cc"), ("clang", "cc"), ("none", "no C compiler")])
+def test_installing_either_compiler_invalidates_a_cached_failure(monkeypatch, installed, description):
+    monkeypatch.setattr("shutil.which", {installed: "cc"}.get)
+    assert compiled_trunk.describe_triton_tools().startswith(f"{description} with")

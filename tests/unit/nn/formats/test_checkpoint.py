@@ -18,7 +18,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats import checkpoint
-from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, parse_torch_file, round_to_bfloat16, save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import (
     ENCODER_DIGESTS,
     ZIP_END,
@@ -373,3 +373,19 @@ def test_files_that_are_none(tmp_path, monkeypatch, content):
     (tmp_path / "large.pth").write_bytes(content)
     with pytest.raises(StorageError, match="exceeds the limit"):
         load_checkpoint(tmp_path / "large.pth")
+
+
+def test_rounding_for_publication_leaves_the_biases_exact():
+    layer = torch.nn.Linear(1, 1)
+    for weight in layer.parameters():
+        torch.nn.init.constant_(weight, 1025)
+    round_to_bfloat16(layer)
+    assert (layer.weight.item(), layer.bias.item(), layer.weight.dtype) == (1024, 1025, torch.float32)
+
+
+@pytest.mark.parametrize("stored", [{}, {"epoch": 3}])
+def test_a_mapping_without_tensors_is_not_taken_for_bare_weights(stored):
+    content = io.BytesIO()
+    torch.save(stored, content)
+    with pytest.raises(StorageError, match="'format' is missing"):
+        parse_torch_file("net.pth", content.getvalue(), "a format")

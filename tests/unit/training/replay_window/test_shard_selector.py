@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training.replay_window import manifest_scanner
+from ringrift_core.training.replay_window import manifest_scanner, shard_selector
 from ringrift_core.training.replay_window.manifest_scanner import ShardScanner
 from ringrift_core.training.replay_window.shard_selector import SAMPLES_READ_MIN, ShardSelector, newest_first_key
 from ringrift_core.training.replay_window.window_size import replay_window_size
@@ -173,3 +173,22 @@ def test_a_run_that_reads_part_of_its_window_takes_that_share_of_the_shards_firs
     assert sum(selector.is_shard_sampled(shard.sha256[:16]) for shard in shards) == pytest.approx(103, abs=25)
     assert selection[-1].at < len(shards) / 4
     assert chosen(selector, selection) == selection
+
+
+def test_a_scan_reads_manifests_lazily_and_orders_a_late_copy_by_its_games(tmp_path, monkeypatch):
+    monkeypatch.setattr(shard_selector, "SAMPLES_READ_MIN", 1)
+    for number in range(12):
+        written_at = NOON.timestamp() + 60 * (number if number % 4 else 100) + 1
+        os.utime(write_manifest(tmp_path, manifest(number)), (written_at, written_at))
+    for name in ("notes.json", "renamed.json", "renamed.npz", "a" * 16):
+        (tmp_path / name).touch()
+    selector = ShardSelector(1, samples_drawn=ShardSelector(1).window_samples * 3 // 4)
+    scanner = ShardScanner([tmp_path], KEY)
+    ordered = scanner.iter_by_priority(selector)
+    first = next(ordered)
+    assert len(scanner.scanned_shards) <= 4
+    shards = [first, *ordered]
+    assert (
+        shards == list(selector.order_by_priority(scanner.scanned_shards)) == list(scanner.iter_by_priority(selector))
+    )
+    assert (len(shards), list(scanner.refused)) == (12, [tmp_path / "renamed.npz"])
