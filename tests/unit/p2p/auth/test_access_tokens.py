@@ -1,15 +1,19 @@
 """A view token opens what the dashboard shows, at every node, until it is revoked or its time is over."""
 
 import asyncio
+import hashlib
 import json
 
-from managers.state.commands import RemoveMember
+import pytest
+
+from managers.state.commands import RemoveMember, SetAdminToken
 from p2p.api.routes import ROUTES
 from p2p.auth.access_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_valid_view_token, make_view_token
 from p2p.auth.principals import Principal
 from p2p.transport.server.connection_slots import ConnectionLimits
-from tests.support.builders.cluster_state import StateBuilder
-from tests.support.nodes.guarded_node import bearer_header, build_credentials, guarded_node
+from tests.support.builders.cluster_state import StateBuilder, single_node
+from tests.support.nodes.direct_calls import in_virtual_time
+from tests.support.nodes.guarded_node import ADMIN_TOKEN, GUEST, bearer_header, build_credentials, guarded_node
 
 FAR = {"Via": "1.1 x"}  # as from another machine
 
@@ -71,3 +75,48 @@ def test_its_routes_only_read():
     allowed = [it for it in ROUTES if Principal.VIEWER in it.principals and Principal.ANYBODY not in it.principals]
     assert {it.method for it in allowed} == {"GET"}
     assert not [it.pattern for it in allowed if it.pattern.startswith(("/admin", "/cluster", "/play", "/blobs"))]
+
+
+@pytest.fixture
+def hashed(monkeypatch):
+    """The tokens that went through the slow hash, which a fast one replaces."""
+    tokens = []
+
+    def scrypt(token, salt, **_costs):
+        tokens.append(token.decode())
+        return hashlib.sha256(salt + token).digest()
+
+    monkeypatch.setattr(hashlib, "scrypt", scrypt)
+    return tokens
+
+
+async def set_admin_token(cluster, token):
+    verifier = ClusterTokenVerifier(build_credentials(token), cluster.node, cluster)
+    cluster.do(SetAdminToken(digest=await verifier.hash_own_admin_token(), node=cluster.node, session=1))
+    return verifier
+
+
+@pytest.mark.usefixtures("hashed")
+@in_virtual_time
+async def test_the_clusters_admin_token_works_on_own_nodes_until_it_is_replaced():
+    cluster = single_node()
+    cluster.join(GUEST)
+    await set_admin_token(cluster, ADMIN_TOKEN)
+    assert await ClusterTokenVerifier(None, GUEST, cluster).authenticate(ADMIN_TOKEN) is None
+    grant = await ClusterTokenVerifier(None, "here", cluster).authenticate(ADMIN_TOKEN)
+    assert (grant.principal, grant.is_valid()) == (Principal.ADMIN, True)
+    await set_admin_token(cluster, "the-next-admin-token")
+    assert not grant.is_valid()
+
+
+@in_virtual_time
+async def test_valid_tokens_are_hashed_once_and_wrong_ones_are_not_remembered(hashed):
+    wrong = "a-mistyped-admin-token"
+    cluster = single_node()
+    leader = await set_admin_token(cluster, ADMIN_TOKEN)
+    assert await leader.authenticate(wrong) is None
+    assert hashed == [ADMIN_TOKEN]
+    other = ClusterTokenVerifier(build_credentials("the-token-of-another-node"), "other", cluster)
+    for _ in range(2):
+        assert [await other.accepts_admin_token(token) for token in (ADMIN_TOKEN, wrong, None)] == [True, False, False]
+    assert hashed[1:] == [ADMIN_TOKEN, wrong, wrong]

@@ -13,11 +13,13 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.records.members import CLOCK_SESSION_MIN, Member
 from p2p.api.peer.joining import reachability_handlers
+from p2p.auth import address_verifier
 from p2p.auth.address_verifier import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.membership.addresses.dial_back import DialBackService, is_member_at_address
 from p2p.membership.join.client import KeyProofClient, KeyProofRequest, PeerError
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.support.builders.cluster_state import origin_from_name
+from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
 from tests.support.system.waiting import DEADLINE_S
 
@@ -169,3 +171,73 @@ def test_a_proof_that_gets_no_response_keeps_the_connection_error():
         with pytest.raises(PeerError):
             asyncio.run(dialling.request_key_proof(address, KeyProofRequest.model_construct(nonce="0" * 32)))
     assert "Connection refused" in dialling.last_proof_failure(address).message
+
+
+class ScriptedProofs:
+    """A verifier in a cluster of 100, whose longest pause is 320 s. Its random factors are 0.5."""
+
+    def __init__(self, *, is_guest=False, peers=()):
+        self.member = SimpleNamespace(node="n", public_key="key", session=1, is_guest=is_guest)
+        self.state = SimpleNamespace(members={"n": self.member, **dict.fromkeys(range(99))})
+        self.now = 1000.0
+        self.is_there = False
+        self.tries = 0
+        rng = SimpleNamespace(random=lambda: 0.5, uniform=lambda *_: 0.5)
+        self.verifier = address_verifier.AddressVerifier(self.prove, self, lambda: self.now, rng, peers)
+
+    async def prove(self, _member, _address):
+        self.tries += 1
+        return self.is_there
+
+    async def count_tries(self, addresses, after_s=0):
+        self.now += after_s
+        self.tries = 0
+        for address in addresses:
+            await self.verifier.verify_address("n", address)
+        return self.tries
+
+
+@in_virtual_time
+async def test_the_pause_doubles_after_each_failure_and_a_new_session_ends_it():
+    proofs = ScriptedProofs()
+    assert [await proofs.count_tries("a", after_s=0.5) for _ in range(8)] == [1, 1, 0, 1, 0, 0, 0, 1]
+    proofs.member.session += 1
+    assert await proofs.count_tries("aa") == 1
+
+
+@in_virtual_time
+async def test_only_failures_use_up_the_budget_which_regains_one_try_per_longest_pause():
+    proofs = ScriptedProofs(peers=["p"])
+    proofs.is_there = True
+    assert await proofs.count_tries("abcdefghij") == 10
+    proofs.is_there = False
+    assert await proofs.count_tries("0123456789") == address_verifier.TRIES_MAX
+    assert await proofs.count_tries("p") == 1
+    assert await proofs.count_tries("xyz", after_s=300) == 0
+    assert await proofs.count_tries("xyz", after_s=30) == 1
+
+
+@in_virtual_time
+async def test_a_guests_first_try_is_delayed_and_naming_a_configured_peer_gains_it_nothing():
+    addresses = "0123456789"
+    proofs = ScriptedProofs(is_guest=True, peers=list(addresses))
+    assert [await proofs.count_tries(addresses, after_s=0.5) for _ in range(3)] == [0, 0, address_verifier.TRIES_MAX]
+
+
+@in_virtual_time
+async def test_a_proven_address_gets_a_limited_number_of_tries_without_pauses():
+    proofs = ScriptedProofs()
+    await proofs.count_tries("a")
+    proofs.is_there = True
+    await proofs.count_tries("a", after_s=1)
+    proofs.is_there = False
+    proofs.member.session += 1
+    assert await proofs.count_tries("a" * 20) == address_verifier.TRIES_MAX
+
+
+@in_virtual_time
+async def test_the_least_recently_used_proof_is_forgotten(monkeypatch):
+    monkeypatch.setattr(address_verifier, "ADDRESSES_MAX", 2)
+    proofs = ScriptedProofs()
+    proofs.is_there = True
+    assert [await proofs.count_tries(address) for address in "abacab"] == [1, 1, 0, 1, 0, 1]

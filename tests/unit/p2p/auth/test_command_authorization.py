@@ -1,5 +1,7 @@
 """What a node that does not vote may have written."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from managers.state.commands import (
@@ -9,6 +11,7 @@ from managers.state.commands import (
     CommandEnvelope,
     CommandPayload,
     Complete,
+    ConfirmRentals,
     Drain,
     Fail,
     HaltAll,
@@ -18,14 +21,16 @@ from managers.state.commands import (
     QualifyCandidate,
     RemoveMember,
     ReportSelfplayCount,
+    ReportTrustedAddress,
     RequeueJob,
     SetVoters,
+    SetWithdrawal,
     TakeRole,
     YieldRole,
 )
 from managers.state.records.learners import SelfplayCount
-from managers.state.records.members import LEADER, RENTER
-from p2p.auth.command_authorization import RIGHTS, authorize_command
+from managers.state.records.members import LEADER, RENTER, NodeTrustOrigin
+from p2p.auth.command_authorization import COUNT_SLACK_S, RIGHTS, SAMPLES_PER_S_MAX, authorize_command
 from p2p.auth.refusal import Refusal
 from tests.support.builders.cluster_state import GAME, StateBuilder, selfplay, selfplay_outcome
 
@@ -233,3 +238,45 @@ def test_only_a_trusted_member_changes_settings_and_only_to_valid_ones(node, cha
     command = CommandEnvelope(client=f"{node}/1/X", sequence=1, at=NOW, body=body)
     refusal = authorize_command(command, node, cluster.state, clock=NOW, wall=NOW)
     assert (refusal and refusal.code) == code
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject", "senders"),
+    [
+        (ReportTrustedAddress, "w", ["w"]),
+        (ReportTrustedAddress, GUEST, []),
+        (SetWithdrawal, GUEST, ["w", "o"]),
+        (SetWithdrawal, "o", []),
+        (ReportSelfplayCount, GUEST, ["w", "o", GUEST]),
+        (ConfirmRentals, GUEST, ["o"]),
+        (Invite, GUEST, ["o"]),
+        (Join, GUEST, []),
+    ],
+)
+def test_rights_depend_on_the_senders_origin_and_role(kind, subject, senders):
+    cluster = joined()
+    cluster.join("guest.ffffffff")
+    cluster.do(TakeRole(role=RENTER, node="o", session=1, lease_s=60))
+    payload = SimpleNamespace(node=subject, origin=NodeTrustOrigin.OWN)
+    assert [node for node in cluster.state.members if RIGHTS[kind](payload, node, cluster.state)] == senders
+
+
+def test_only_a_repeated_command_skips_the_checks():
+    cluster = joined()
+    cluster.submit(YieldRole(role=RENTER, node="w", session=1), client="w/1/X")
+    for sequence, is_allowed in [(1, True), (2, False)]:
+        command = cluster.command(RemoveMember(node="o"), "w/1/X", sequence)
+        assert (authorize_command(command, "w", cluster.state, clock=cluster.now, wall=0) is None) == is_allowed
+
+
+@pytest.mark.parametrize(("excess", "is_allowed"), [(0, True), (1, False)])
+def test_a_guests_rate_is_measured_from_its_previous_count(excess, is_allowed):
+    cluster = joined()
+    cluster.node = GUEST
+    cluster.advance(1000)
+    cluster.count_games(games=100, rows=100)
+    total = 100 + int(SAMPLES_PER_S_MAX * (20 + COUNT_SLACK_S)) + excess
+    count = SelfplayCount(games=total, rows=total, newest_at=cluster.now + 20)
+    command = cluster.command(ReportSelfplayCount(game=GAME, node=GUEST, count=count), f"{GUEST}/1/X", 1)
+    refusal = authorize_command(command, GUEST, cluster.state, clock=cluster.now, wall=0, may_count=True)
+    assert (refusal is None) == is_allowed

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from p2p.auth import private_files
 from p2p.auth.node_key import load_or_create_key
 from p2p.auth.private_files import create_private_file, is_exposed_to_others
 from p2p.auth.token_credentials import load_credentials
@@ -16,6 +17,7 @@ from p2p.transport.socket_path import ensure_private_folder
 from ringrift_core.config.environment import ConfigError, fallback_cache_dir
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from ringrift_core.errors import StorageError
 from tests.support.system.certificates import mount_secret
 
 TOKEN = "example-token-0123456789"
@@ -61,3 +63,37 @@ def test_another_owner_may_share_a_secret_with_the_group(tmp_path, monkeypatch, 
     mount_secret(tmp_path, {"admin": TOKEN}, mode)
     monkeypatch.setattr(os, "getuid", lambda: tmp_path.stat().st_uid + 1)
     assert is_exposed_to_others(tmp_path / "admin") is exposed
+
+
+def test_content_is_on_the_disk_before_its_name_is(tmp_path, monkeypatch):
+    synced = []
+    monkeypatch.setattr(private_files, "fsync_file", lambda handle: synced.append(os.fstat(handle).st_size))
+    monkeypatch.setattr(private_files, "fsync_folder", synced.append)
+    private_files.make_private_folder(tmp_path / "keys")
+    private_files.create_private_file(tmp_path / "keys/key", b"abc")
+    assert synced == [tmp_path, 3, tmp_path / "keys"]
+
+
+def test_a_path_below_a_file_is_a_storage_error(tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(StorageError, match="key: cannot be read"):
+        private_files.read_private_file(tmp_path / "file/key", 10)
+    with pytest.raises(StorageError, match="key: cannot be written"):
+        private_files.create_private_file(tmp_path / "file/key", b"abc")
+
+
+@pytest.mark.parametrize("ignored", ["owner", "mode"])
+def test_a_file_system_without_permissions_is_named_as_the_cause(tmp_path, monkeypatch, ignored):
+    make_folder = os.mkdir
+
+    def make_open_folder(path, _mode):
+        make_folder(path)
+        Path(path).chmod(0o777)
+
+    if ignored == "owner":
+        monkeypatch.setattr(os, "getuid", lambda: tmp_path.stat().st_uid + 1)
+    else:
+        monkeypatch.setattr(os, "mkdir", make_open_folder)
+    with pytest.raises(StorageError, match="does not support permissions"):
+        private_files.make_private_folder(tmp_path / "keys")
+    assert [path.name for path in tmp_path.iterdir()] == ["keys"]

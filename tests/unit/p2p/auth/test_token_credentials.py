@@ -19,6 +19,7 @@ from ringrift_core.config.environment import SECRETS, ConfigError, iter_env_over
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
+from tests.support.nodes.guarded_node import CLUSTER_TOKEN, build_credentials
 
 ADMIN, CLUSTER = "an-admin-token-0123", "a-cluster-token-0123"
 
@@ -201,3 +202,10 @@ def test_the_token_in_node_conf_applies_without_systemd_or_is_reported(tmp_path,
         admin = load_credentials(loaded.settings.node, os.environ).admin
     assert (admin and admin.reveal()) == expected
     assert len(loaded.remarks) == (expected != ADMIN)
+
+
+def test_a_replaced_cluster_token_is_no_longer_accepted():
+    renewed = "the-next-cluster-token"
+    credentials = build_credentials()
+    credentials.replace(build_credentials(cluster=renewed))
+    assert [credentials.authenticate(token) for token in (CLUSTER_TOKEN, renewed)] == [None, Principal.OBSERVER]

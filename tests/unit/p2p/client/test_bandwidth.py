@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from p2p.client import BandwidthCoordinatedRsync, TransferPriority, get_bandwidth_manager
+from p2p.client import BandwidthCoordinatedRsync, TransferPriority, bandwidth, get_bandwidth_manager
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
+from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.system.skips import SYSTEM_PACKAGES
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
@@ -138,3 +139,28 @@ def test_a_lone_rsync_uses_the_total_and_resumes_at_its_share_when_another_start
     asyncio.run(run())
     assert log.read_text().split() == ["--bwlimit=12207", "--bwlimit=3051"]
     assert target.read_bytes() == source.read_bytes()
+
+
+@in_virtual_time
+async def test_a_slot_counts_down_and_loses_its_bandwidth_when_it_expires():
+    manager = BandwidthManager(100, asyncio.get_running_loop().time)
+    async with manager.allocate("a") as first:
+        await asyncio.sleep(100)
+        async with manager.allocate("b"):
+            await asyncio.sleep(bandwidth.EXPIRY_S - 50)
+            assert manager.limit_mbit(first) == 0
+            assert manager.get_status()["active"][0]["expires_in_s"] == 50
+            await asyncio.sleep(100)
+            assert manager.get_status()["active"] == []
+
+
+@pytest.mark.parametrize(("running", "lowered_mbit"), [(bandwidth.TRANSFERS_MAX, 0), (1, 1)])
+@in_virtual_time
+async def test_a_transfer_waits_while_slots_or_bandwidth_are_used_up(running, lowered_mbit):
+    manager = BandwidthManager(100)
+    async with AsyncExitStack() as stack:
+        for host in range(running):
+            await stack.enter_async_context(manager.allocate(str(host)))
+        manager.total_mbit = lowered_mbit
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(stack.enter_async_context(manager.allocate("late")), 1)
