@@ -10,6 +10,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.exchange.manifests import compute_root_digest
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
+from tests.support.nodes.exchange_node import RENTED, SHARD_BYTES, fake_shard, write_file
 from tests.support.nodes.file_holder import (
     GAME,
     FileHolder,
@@ -186,3 +187,32 @@ def test_the_event_loop_can_offer_a_file_during_a_scan(holder: FileHolder, tmp_p
     monkeypatch.setattr(holder.catalogue.shards, "list_shards_blocking", list_shards)
     holder.catalogue.scan_if_stale()
     assert holder.catalogue.find_path("0" * 64) == tmp_path / "file"
+
+
+def test_only_the_latest_unlisted_files_are_served_each_under_its_latest_digest(build_node, monkeypatch):
+    monkeypatch.setattr("p2p.exchange.file_catalogue.UNLISTED_MAX", 2)
+    files = build_node("a").files.catalogue
+    for digest, name in [("1", "oldest"), ("2", "kept"), ("3", "rewritten"), ("4", "rewritten")]:
+        files.add_unlisted_file(digest, Path(name))
+    assert list(filter(files.find_path, "1234")) == ["2", "4"]
+
+
+def test_an_audited_guest_serves_its_copies_without_listing_them_and_sets_corrupt_ones_aside(build_node):
+    node = build_node(RENTED)
+    files = node.files.catalogue
+    own, copy = fake_shard(1), fake_shard(2)
+    node.store(own)
+    node.store(copy, own=False)
+    files.find_path(copy.sha256).write_bytes(bytes(SHARD_BYTES))
+    assert files.last_scan is files.scan_if_stale()
+    assert files.last_scan.refs == (own.ref,)
+    assert files.read_chunk_digests(copy.sha256) is None
+    assert not list(node.folder.fetched_shards(GAME).glob("*.npz"))
+
+
+def test_a_folder_that_cannot_be_listed_is_reported(build_node):
+    node = build_node("a")
+    write_file(node.folder.parts(GAME), b"not a folder")
+    node.files.catalogue.scan_if_stale()
+    (condition,) = node.files.catalogue.disk_error_conditions("a")
+    assert "cannot be listed" in condition.message

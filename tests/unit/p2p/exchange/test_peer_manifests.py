@@ -21,6 +21,8 @@ from p2p.exchange.manifests import (
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A
+from tests.support.nodes.exchange_node import INVITED, INVITED_2, RENTED, fake_file, fake_shard
 
 
 def ref(number: int, at: int | None = None) -> FileRef:
@@ -224,3 +226,86 @@ def test_a_change_in_gossip_is_polled_until_its_manifest_has_arrived(error):
         asyncio.run(peers.refresh())
     assert peers.holders(ref(2).sha256) == ("n1",)
     assert peers._fetch_page.call_count == 3
+
+
+def count_requests(node, passes, neighbours=("b",)):
+    """Return the number of requests to b in each pass."""
+    counts = []
+    for _ in range(passes):
+        node.peers["b"].requests.clear()
+        node.run(node.files.peers.poll_neighbours(neighbours))
+        counts.append(len(node.peers["b"].requests))
+    return counts
+
+
+def test_gossip_saves_polls_for_a_while_unless_a_champion_is_awaited_or_a_poll_has_failed(build_node, monkeypatch):
+    monkeypatch.setattr(peer_manifests, "TRUSTED_PASSES", 2)
+    node = build_node("a", "b")
+    node.gossiped_digests["b"] = "unchanged"
+    assert count_requests(node, 6) == [1, 0, 0, 1, 0, 0]
+    node.peers["b"].is_down = True
+    assert count_requests(node, 2) == [1, 1]
+    node.peers["b"].is_down = False
+    node.cluster.force_promote(A)
+    assert count_requests(node, 2) == [1, 1]
+    node.peers["b"].manifest_fields = {"champions": {GAME: A}}
+    assert count_requests(node, 2) == [2, 0], "its receipts are fetched once"
+    assert node.files.peers.download_receipts.keys() == {"b"}
+    count_requests(node, 1, neighbours=())
+    assert not node.files.peers.download_receipts
+
+
+def test_a_slow_node_is_skipped_for_a_while(build_node, monkeypatch):
+    monkeypatch.setattr(peer_manifests, "BACKOFF_PASSES", 2)
+    monkeypatch.setattr(peer_manifests, "OWN_NODE_LIMITS", ManifestLimits(10, 10, list_s=1))
+    node = build_node("a", "b")
+    node.peers["b"].delay_s = 2
+    assert count_requests(node, 4) == [1, 0, 0, 1]
+
+
+@pytest.mark.parametrize(("cursor", "full_read"), [(None, 3), ("stuck", 4)])
+def test_an_inconsistent_list_is_read_again_after_a_pause(build_node, monkeypatch, cursor, full_read):
+    monkeypatch.setattr(peer_manifests, "MISMATCHES_MAX", 1)
+    monkeypatch.setattr(peer_manifests, "TRUSTED_PASSES", 2)
+    node = build_node("a", "b")
+    node.gossiped_digests["b"] = "unchanged"
+    node.peers["b"].routes["GET /manifest"] = ManifestPage(root=A, total=1, next=cursor)
+    assert count_requests(node, 4) == [full_read, 1, 1, full_read]
+
+
+def test_a_list_is_forgotten_when_it_has_not_been_needed_for_a_while(build_node, monkeypatch):
+    monkeypatch.setattr(peer_manifests, "UNUSED_PASSES", 2)
+    node = build_node("a", "b")
+    count_requests(node, 1)
+    assert node.files.peers.version == 1
+    for passes, known in [(2, {"b"}), (1, set())]:
+        count_requests(node, passes, neighbours=())
+        assert node.files.peer_champions.keys() == known
+
+
+@pytest.mark.parametrize(("limit", "value"), [("SILENT_MAX", 1), ("OWN_NODE_LIMITS", ManifestLimits(9, 3, 10))])
+def test_the_lists_of_the_latest_silent_nodes_are_kept_until_they_return(build_node, monkeypatch, limit, value):
+    node = build_node("a", "b", "c")
+    for name in "bc":
+        node.peers[name].hold(fake_shard(1), fake_shard(2))
+    count_requests(node, 1, {"b", "c"})
+    monkeypatch.setattr(peer_manifests, limit, value)
+    for silent, kept in [("b", {"b"}), ("bc", {"c"}), ("b", set())]:
+        node.silent_nodes = dict.fromkeys(silent, "silent")
+        count_requests(node, 1, {"b", "c"})
+        assert node.files.peers.files_on_silent_nodes({"b", "c"}).keys() == kept
+
+
+def test_files_are_found_by_kind_and_game_and_only_own_nodes_may_report_withdrawals(build_node, caplog):
+    node = build_node("a", "b", RENTED, schema=2)
+    shard = fake_shard(1)
+    for name, withdrawn in [("b", INVITED), (RENTED, INVITED_2)]:
+        node.peers[name].hold(fake_file("net", b"net"), fake_shard(1, game=OTHER_GAME), shard)
+        node.peers[name].manifest_fields = {"withdrawn": {withdrawn: {"at": 1, "why": "false games"}}}
+    peers = node.files.peers
+    node.run(peers.refresh())
+    assert peers.holders_by_digest("shard", GAME, among={"b"}) == {shard.sha256: [("b", shard.ref)]}
+    assert peers.find_by_digest_prefix("shard", GAME, "") == (shard.ref, ("b", RENTED))
+    assert peers.find_by_digest_prefix("net", GAME, shard.ref.stem) is None
+    assert node.files.guest_withdrawal_times() == {INVITED: 1}
+    assert not caplog.messages

@@ -12,9 +12,17 @@ from managers.jobs.job_log import RotatingJobLog, read_log_tail
 from managers.jobs.log_tails import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
-from p2p.file_services.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
+from p2p.file_services.log_shipper import (
+    FAILED_BYTES,
+    INTERVAL_MIN_S,
+    RUNNING_BYTES,
+    TICK_S,
+    LogShipper,
+    rank_log_holders,
+)
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, selfplay, single_node
+from tests.support.nodes.exchange_node import write_file
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.support.system.waiting import DEADLINE_S
@@ -200,3 +208,60 @@ def test_a_tail_has_whole_lines_from_both_files_of_a_log(tmp_path):
 )  # fmt: skip
 def test_unknown_credentials_are_masked_by_their_form(line):
     assert redact_lines([line.format("abcDEF0123456789xyz")], ()) == (line.format("***"),)
+
+
+def prepare_shipping(node):
+    """Return a shipper, a job with a line in its log, and the route of its tails."""
+    job = node.start_job(selfplay())
+    write_file(node.folder.job_logs / f"{job.id}.log", b"first\n")
+    shipper = LogShipper(node, node.files.calls, LogTailStore(node.folder.log_tails), list, node.clock)
+    return shipper, job, f"POST /cluster/log-tails/{job.id}"
+
+
+def test_a_failure_is_stored_at_once_and_retried_unchanged_with_a_backoff(build_node, caplog):
+    node = build_node("a", "b", "c")
+    shipper, job, route = prepare_shipping(node)
+    node.peers["b"].routes[route] = b"{}"
+    node.peers["c"].is_down = True
+    node.start_service(shipper)
+    assert node.start(shipper.queue_failure_log(job, job.id, "crashed")).done()
+    assert any(node.folder.log_tails.iterdir())
+    assert "not copied to c" in caplog.text
+    write_file(node.folder.job_logs / f"{job.id}.log", b"the next attempt\n")
+    node.advance(9 * TICK_S)
+    (tail,) = node.peers["b"].bodies(route)
+    assert node.peers["c"].bodies(route) == [tail] * 5, "at ticks 0, 1, 2, 4 and 8"
+
+
+def test_a_failure_waits_for_a_holder_and_is_then_done(build_node):
+    node = build_node(GUEST, "b", "c")
+    shipper, job, _ = prepare_shipping(node)
+    node.run(shipper.queue_failure_log(job, job.id, "crashed"))
+    for silent in ("bc", "c", ""):
+        node.silent_nodes = dict.fromkeys(silent, "silent")
+        node.run(shipper.ship_due_tails())
+    assert [len(node.peers[name].requests) for name in "bc"] == [1, 0]
+
+
+def test_a_running_log_is_sent_at_intervals_if_it_has_grown(build_node):
+    node = build_node("a", "b")
+    shipper, job, route = prepare_shipping(node)
+    node.peers["b"].routes[route] = b"{}"
+
+    def count_tails(after_s, *, child=True, ended=False):
+        node.jobs.running = {job.id: SimpleNamespace(job=job, child=child, ended=ended)}
+        node.advance(after_s)
+        node.run(shipper.ship_due_tails())
+        return len(node.peers["b"].requests)
+
+    assert count_tails(0, child=None) == count_tails(0, ended=True) == 0
+    assert count_tails(0) == count_tails(INTERVAL_MIN_S) == 1
+    write_file(node.folder.job_logs / f"{job.id}.log", (b"x" * 199 + b"\n") * 100)
+    assert [count_tails(INTERVAL_MIN_S - 1), count_tails(1)] == [1, 2]
+    assert len(node.peers["b"].bodies(route)[-1]) < 2 * RUNNING_BYTES
+
+
+def test_the_leader_is_the_first_holder_and_a_spot_node_the_last(build_node):
+    node = build_node("b", "c", leader="c")
+    node.cluster.join("a", spot=True)
+    assert rank_log_holders(node.state, ()) == ["c", "b", "a"]

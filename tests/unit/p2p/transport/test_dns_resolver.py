@@ -124,3 +124,26 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name, monkeypatch)
 def test_a_node_accepts_its_qualified_name_in_the_list_of_peers_but_not_those_of_others():
     names = list_allowed_hosts(NodeSettings(node_id="pod-1", peers="Pod-1.voters.svc,pod-10.voters.svc"))
     assert {name for name in names if name.endswith(".svc")} == {"pod-1.voters.svc"}
+
+
+def test_an_outage_is_bridged_for_the_most_recent_names_with_one_warning(monkeypatch, caplog):
+    def fail(*_, **_options):
+        raise socket.gaierror(socket.EAI_AGAIN, "lookup failed")
+
+    async def test():
+        resolver = dns_resolver.DnsResolver()
+        for name in "abac":
+            await resolver.lookup(name, 1)
+        monkeypatch.setattr(socket, "getaddrinfo", fail)
+        assert [await resolver.lookup(name, 1) for name in "ac"] == [["a"], ["c"]]
+        with pytest.raises(socket.gaierror, match="lookup failed"):
+            await resolver.lookup("b", 1)
+        monkeypatch.setattr(dns_resolver, "NAMES_MAX", 0)
+        with pytest.raises(socket.gaierror, match="too many"):
+            await resolver.lookup("b", 1)
+
+    monkeypatch.setattr(dns_resolver, "NAMES_MAX", 2)
+    monkeypatch.setattr(dns_resolver, "STALE_AFTER_S", DEADLINE_S)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *_, **_options: [host])
+    asyncio.run(test())
+    assert caplog.text.count("last known address") == 1

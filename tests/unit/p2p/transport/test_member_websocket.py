@@ -1,11 +1,13 @@
 """Frames between two members: only what the other end has sent counts, in its order."""
 
 import asyncio
+from functools import partial
 
 import aiohttp
 import pytest
 
 from p2p.auth.node_key import NodeKey
+from p2p.transport import member_websocket
 from p2p.transport.member_websocket import (
     EphemeralKey,
     FrameAuthenticator,
@@ -15,6 +17,7 @@ from p2p.transport.member_websocket import (
     client_handshake,
     server_handshake,
 )
+from tests.support.system.threadless_loop import run_threadless
 from tests.support.system.waiting import DEADLINE_S
 
 PARTIES = HandshakeParties("cluster", "a", "b")
@@ -96,3 +99,31 @@ def test_the_two_directions_have_different_secrets():
     frame = caller.sign_frame(b"x")
     assert caller.verify_frame(frame) is None
     assert called.verify_frame(frame) == b"x"
+
+
+@pytest.mark.parametrize(
+    ("hello", "reason"), [(None, "no handshake response"), (bytes(96), "invalid key")], ids=["silence", "zeros"]
+)
+def test_a_missing_or_unusable_greeting_fails_the_handshake(monkeypatch, hello, reason):
+    monkeypatch.setattr(member_websocket, "verify_signature", lambda *_: True)
+    pipe = Pipe()
+    if hello:
+        pipe.frames.put_nowait(hello)
+    with pytest.raises(MemberSocketError, match=reason):
+        run_threadless(client_handshake(pipe, PARTIES, EphemeralKey(), KEY.public))
+
+
+def test_a_failing_receiver_or_a_full_queue_ends_the_connection(monkeypatch):
+    async def test():
+        mine, theirs, pipe = await connected()
+        pipe.close = partial(pipe.frames.put, "closed")
+        sending = asyncio.create_task(mine.run(print))
+        asyncio.get_running_loop().call_later(1, mine.queue_frame, b"not a number")
+        with pytest.raises(ValueError, match="not a number"):
+            await theirs.run(int)
+        assert pipe.frames.get_nowait() == "closed"
+        monkeypatch.setattr(member_websocket, "WAITING_MAX", 0)
+        mine.queue_frame(b"")
+        await sending
+
+    run_threadless(test())

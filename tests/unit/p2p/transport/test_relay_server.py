@@ -1,6 +1,7 @@
 """Nodes that nobody can dial are called through others, and such calls never count as local."""
 
 import asyncio
+import contextlib
 import json
 import socket
 from collections.abc import AsyncIterator, Mapping
@@ -18,11 +19,14 @@ from p2p.api.auth_middleware import PEER, PRINCIPAL, SENDER
 from p2p.api.peer.connection_relay import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
+from p2p.auth.lanes import Lane
 from p2p.transport import relay_server
 from p2p.transport.client import signed_calls
 from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
 from p2p.transport.relay_client import PARKED_EACH, RelayClient
 from p2p.transport.relay_server import (
+    IDLE_S,
+    PARK_AGAIN_S,
     PARKED_PER_NODE_MAX,
     READY,
     STREAMS_PER_NODE_MAX,
@@ -37,6 +41,7 @@ from p2p.transport.tls.contexts import RelayedCertVerifier, create_client_contex
 from tests.support.nodes.in_process_mesh import CLUSTER, InProcessMesh, node_key
 from tests.support.system import waiting
 from tests.support.system.certificates import write_certificate
+from tests.support.system.threadless_loop import run_threadless
 from tests.support.system.waiting import DEADLINE_S
 
 WAIT_S = DEADLINE_S
@@ -439,3 +444,84 @@ def test_every_member_computes_the_same_relays_and_each_node_has_others():
     net.join("guest.0123abcd")
     assert sorted(find_relays_for_node("l", net.state)) == ["a", "b"]  # no machine of a stranger
     assert {find_relays_for_node(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}
+
+
+@pytest.fixture
+def socket_pair(monkeypatch):
+    monkeypatch.setattr("p2p.transport.relay_server.set_tcp_option", lambda *_: None)
+
+    def create():
+        ends = tuple(map(sockets.enter_context, socket.socketpair()))
+        for end in ends:
+            end.settimeout(0)
+        return ends
+
+    with contextlib.ExitStack() as sockets:
+        yield create
+
+
+async def park_ready(server, ends, name="laptop"):
+    server.park_connection(name, ends[0])
+    ends[1].send(b"\n")
+    await asyncio.sleep(0.1)
+    return ends
+
+
+def test_parked_connections_are_closed_when_replaced_out_of_protocol_or_no_longer_needed(socket_pair, monkeypatch):
+    monkeypatch.setattr("p2p.transport.relay_server.PARKED_PER_NODE_MAX", 1)
+    monkeypatch.setattr("p2p.transport.relay_server.PARKED_MAX", 3)
+
+    async def test():
+        server = RelayServer()
+        running = asyncio.create_task(server.run())
+        pairs = [await park_ready(server, socket_pair(), name) for name in ("kept", "kept", "noisy", "removed")]
+        with pytest.raises(BusyError):
+            server.require_parking_capacity()
+        pairs[2][1].send(b"\n")
+        server.drop_non_members({"kept", "noisy"})
+        await asyncio.sleep(1)
+        assert [parked.fileno() == -1 for parked, _ in pairs] == [True, False, True, True]
+        running.cancel()
+        await asyncio.wait([running])
+        with pytest.raises(BusyError):
+            server.require_parking_capacity()
+        late = socket_pair()
+        server.splice_connections("kept", *late)
+        assert {end.fileno() for end in (pairs[1][0], *late)} == {-1}
+
+    run_threadless(test())
+
+
+@pytest.mark.parametrize(
+    ("limit", "lane", "paced_sizes"), [("STREAMS_MAX", Lane.FILE, [3, 3]), ("STREAMS_PER_NODE_MAX", Lane.CONTROL, [])]
+)
+def test_a_stream_takes_a_place_until_it_has_been_idle_for_long(socket_pair, monkeypatch, limit, lane, paced_sizes):
+    monkeypatch.setattr(f"p2p.transport.relay_server.{limit}", 1)
+    paced = []
+
+    async def pace(size):
+        paced.append(size)
+
+    async def test():
+        server = RelayServer(pace)
+        running = asyncio.create_task(server.run())
+        _, laptop = await park_ready(server, socket_pair())
+        accepted, caller = socket_pair()
+        server.splice_connections("laptop", await server.claim_connection("laptop", lane), accepted, lane)
+        for _ in range(2):
+            caller.send(b"abc")
+            await asyncio.sleep(IDLE_S - 1)
+        caller.shutdown(socket.SHUT_WR)
+        await park_ready(server, socket_pair())
+        assert (laptop.recv(9), laptop.recv(9), server.bytes, paced) == (b"abcabc", b"", 6, paced_sizes)
+        with pytest.raises(BusyError):
+            await server.claim_connection("laptop", lane)
+        await asyncio.sleep(2)
+        await server.claim_connection("laptop", lane)
+        waiting = asyncio.create_task(server.claim_connection("laptop", lane))
+        await asyncio.sleep(PARK_AGAIN_S - 1)
+        parked, _ = await park_ready(server, socket_pair())
+        assert await waiting is parked
+        running.cancel()
+
+    run_threadless(test())

@@ -5,11 +5,13 @@ import random
 import pytest
 
 from managers.log.durable_log import DurableLog
+from managers.state.commands import FinalizeUpgrade, encode
 from p2p.consensus.raft.log_codec import MEMBERSHIP, NO_OP, pack_msgpack
-from p2p.consensus.raft.log_store import LAST, RaftStore
+from p2p.consensus.raft.log_store import FIRST, LAST, RaftStore
 from p2p.consensus.raft.snapshot import RaftSnapshot
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
+from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.p2p.consensus.raft.scripted_peers import entry
 
 
@@ -243,3 +245,50 @@ def test_a_log_of_something_else_is_refused_with_advice(record):
     log.close()
     with pytest.raises(StorageError, match="move it aside"):
         opened(disk)
+
+
+def test_the_size_and_the_voters_follow_truncation_trimming_and_restarts():
+    disk = FaultyDisk()
+    store = founded(disk)
+    for index, voter in [(4, "c"), (5, "d")]:
+        store.add(MEMBERSHIP + pack_msgpack(["add", voter]), index, 1)
+    store.sync()
+    store.deleteEntriesFrom(3)
+    store.add(NO_OP, 5, 2)
+    store.onOneSecondTimer()
+    store.sync()
+    written = writes(disk)
+    store.setRaftCommitIndex(4)
+    store.sync()
+    assert writes(disk) == written
+    reader = RaftStore(FaultyFiles(disk))
+    reader.load_read_only()
+    assert store.size_bytes == reader.size_bytes == 11
+    store.deleteEntriesTo(1)
+    assert (store.size_bytes, store.voters) == (10, ("a", "b", "c"))
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"), [([2, 1], "another version"), ([1, 5, [], 0, None, 1, False], "entry 4 is missing")]
+)
+def test_a_log_with_another_format_or_a_gap_is_refused(change, reason):
+    disk = FaultyDisk()
+    log = DurableLog(FaultyFiles(disk), random.Random(1).randbytes)
+    log.recover()
+    log.append([bytes([FIRST | LAST]) + pack_msgpack(change)])
+    log.close()
+    with pytest.raises(StorageError, match=reason):
+        opened(disk)
+
+
+def test_a_snapshot_and_an_uncommitted_upgrade_raise_the_required_schema_for_good():
+    disk = FaultyDisk()
+    store = opened(disk)
+    cluster = StateBuilder(schema=2)
+    store.bootstrap_group(1, cluster.machine.dump(cluster.state), ["a"])
+    assert store.required_schema == 2
+    store.add(*entry(4, 1, bytes(16) + encode(cluster.command(FinalizeUpgrade(schema_version=3), "a", 1))))
+    assert store.required_schema == 3
+    store.sync()
+    store.close()
+    assert opened(disk).required_schema == 3

@@ -6,8 +6,18 @@ import pytest
 from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_conversion
-from p2p.consensus.raft.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
-from p2p.consensus.raft.log_codec import NO_OP, PAYLOAD_BYTES_MAX, encode_payloads
+from p2p.consensus.raft.effects import (
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftRole,
+    SendToPeer,
+    SnapshotInstalled,
+    SnapshotRequested,
+    VoterDiverged,
+    VoterStatus,
+)
+from p2p.consensus.raft.election_guards import SKIPPED_TERMS, VOTE_HOLD_S
+from p2p.consensus.raft.log_codec import MEMBERSHIP, NO_OP, PAYLOAD_BYTES_MAX, encode_payloads, pack_msgpack
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.messages import (
     AppendEntries,
@@ -16,15 +26,19 @@ from p2p.consensus.raft.messages import (
     ForwardResponse,
     InstallSnapshot,
     InvalidMessageError,
+    LeaderAliveRelay,
     PreVote,
     PreVoteResponse,
     RaftMessage,
     RequestVote,
     TimeoutNow,
     VoteGranted,
+    decode_message,
+    encode_message,
 )
-from p2p.consensus.raft.node import JOURNAL_BYTES_MAX, CompactionLimits, RaftNode
+from p2p.consensus.raft.node import JOURNAL_BYTES_MAX, LAST_RESORT_S, RESYNC_INDEX, CompactionLimits, RaftNode
 from p2p.consensus.raft.snapshot import RaftSnapshot
+from p2p.consensus.raft.timeouts import LAN, RaftTiming
 from ringrift_core.errors import RulesError
 from tests.unit.p2p.consensus.raft.scripted_peers import RaftHarness, entry
 
@@ -510,3 +524,219 @@ def test_what_is_no_message_is_refused(frame):
     hand = RaftHarness()
     with pytest.raises(InvalidMessageError):
         hand.raft.receive("b", frame)
+
+
+def confirm(hand, term, peers="bc"):
+    for peer in peers:
+        hand.receive(peer, AppendResponse(term, hand.store[-1][1] + 1, reset=False, success=True))
+
+
+def receivers(hand, kind):
+    sends = (effect for effect in hand.effects if isinstance(effect, SendToPeer))
+    return [send.peer for send in sends if isinstance(decode_message(send.frame), kind)]
+
+
+def divergences(hand):
+    return [(effect.node, effect.how) for effect in hand.effects if isinstance(effect, VoterDiverged)]
+
+
+def test_a_leader_that_should_not_lead_offers_its_role_to_one_voter_after_the_other():
+    hand = RaftHarness()
+    with pytest.raises(RulesError, match="only the leader"):
+        hand.raft.transfer_leadership(None)
+    term = hand.elect("b")
+    with pytest.raises(RulesError, match="up to date"):
+        hand.raft.transfer_leadership("b")
+    hand.raft.may_lead = False
+    for offered in ("b", "b", "bc"):
+        confirm(hand, term)
+        assert receivers(hand, TimeoutNow) == list(offered)
+        hand.now += 0.6 * LAN.timeout_max_s
+    hand.raft.resync_from_leader()
+    hand.tick()
+    assert receivers(hand, TimeoutNow) == list("bcb")
+    assert hand.raft.next_tick_in_s == 0
+    assert not hand.receive("c", PreVote(1, 9, 9))[0].granted
+
+
+def test_a_voter_that_should_not_lead_declines_an_offer_and_campaigns_only_as_a_last_resort():
+    hand = RaftHarness()
+    hand.raft.may_lead = False
+    hand.append(1, BASE)
+    hand.raft.receive("b", encode_message(TimeoutNow(1)))
+    assert hand.raft.next_tick_in_s == 0
+    hand.tick(5)
+    hand.append(1, BASE)
+    assert hand.raft.next_tick_in_s > 0
+    hand.tick(LAST_RESORT_S)
+    assert not receivers(hand, PreVote | RequestVote)
+    hand.tick(LAN.timeout_max_s)
+    assert receivers(hand, PreVote) == ["b", "c"]
+    assert hand.raft.next_tick_in_s == 0
+
+
+def test_new_timeouts_apply_to_heartbeats_relays_and_pre_votes():
+    hand = RaftHarness()
+    hand.raft.set_timeouts(RaftTiming(timeout_min_s=20, timeout_max_s=20.5))
+    for peer, message in [("b", AppendEntries(1, 3, *BASE, ())), ("c", LeaderAliveRelay(1))] * 2:
+        hand.receive(peer, message)
+        assert 20 <= hand.raft.next_tick_in_s <= 20.5
+        hand.tick(19)
+        assert not hand.receive("c", PreVote(1, *BASE))[0].granted
+
+
+def test_a_leader_without_responses_steps_down_after_its_timeout_and_waits_before_it_campaigns():
+    hand = RaftHarness()
+    hand.elect("b")
+    hand.raft.set_timeouts(RaftTiming(fallback_s=20))
+    hand.effects.clear()
+    hand.tick(19)
+    assert not any(isinstance(effect, VoterStatus) for effect in hand.effects)
+    hand.tick(2)
+    hand.tick()
+    assert hand.standing().role is RaftRole.FOLLOWER
+    assert not receivers(hand, PreVote)
+
+
+@pytest.mark.parametrize("is_requested", [False, True])
+def test_a_diverged_voter_does_not_vote_until_it_has_the_snapshot_and_the_log_of_the_leader(is_requested):
+    hand = RaftHarness()
+    hand.append(1, BASE, entry(4, 1), commit=4)
+    if is_requested:
+        hand.raft.resync_from_leader()
+    for _ in range(2):
+        responses = hand.append(2, BASE, entry(4, 1 if is_requested else 2))
+        assert responses == [AppendResponse(2, RESYNC_INDEX, reset=True, success=False)]
+    assert (divergences(hand), hand.standing().term) == ([("a", "overruled")], 2)
+    hand.receive("b", *dump_parts(NEWER, term=2))
+    hand.append(2, (12, 2))
+    assert not ask(hand, 3, peer="d", index=20, last_term=2)
+    hand.effects.clear()
+    hand.append(2, (9, 1))
+    assert ask(hand, 3, peer="d", index=20, last_term=2)
+    assert not any(isinstance(effect, SnapshotInstalled) for effect in hand.effects)
+
+
+def test_a_leader_reports_a_follower_that_has_forgotten_entries_or_requests_a_resync():
+    hand = RaftHarness()
+    term = hand.elect("b")
+    confirm(hand, term, "b")
+    hand.receive("b", AppendResponse(term - 1, 4, reset=True, success=False))
+    hand.receive("b", AppendResponse(term, 4, reset=False, success=True))
+    assert not divergences(hand)
+    hand.receive("b", *[AppendResponse(term, 4, reset=True, success=False)] * 2)
+    hand.receive("c", AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
+    assert divergences(hand) == [("b", "forgot"), ("c", "overruled")]
+
+
+def test_forwarded_commands_are_limited_per_tick_and_refused_by_a_full_log(monkeypatch):
+    forwarded = ForwardedCommand(7, encode_payloads([b"one"]))
+    monkeypatch.setattr("p2p.consensus.raft.node.FORWARDED_BYTES_MAX", len(forwarded.command))
+    monkeypatch.setattr("p2p.consensus.raft.node.JOURNAL_BYTES_MAX", 2 * len(forwarded.command))
+    hand = RaftHarness()
+    hand.elect("b")
+    for refused in (1, 1, 2):
+        responses = hand.receive("b", forwarded, forwarded)
+        assert responses.count(ForwardResponse(7, FAIL_REASON.QUEUE_FULL, 0, 0)) == refused
+    hand.raft.propose(1, b"own")
+    hand.tick()
+    assert "log is full" in hand.refused[0].reason
+
+
+def test_a_restarted_voter_waits_for_all_log_ends_or_votes_only_in_much_later_terms():
+    hand = RaftHarness()
+    hand.power_cut()
+    assert PreVote(0, *BASE) in hand.sent()
+    assert not ask(hand, 5)
+    hand.tick(2)
+    hand.receive("c", PreVoteResponse(hand.sent()[-1].round, 0, granted=True))
+    assert not receivers(hand, RequestVote)
+    hand.tick(VOTE_HOLD_S)
+    hand.tick()
+    assert not ask(hand, 5)
+    assert ask(hand, SKIPPED_TERMS + 1)
+
+
+def test_late_pre_votes_and_votes_do_not_count_and_each_term_has_new_ones():
+    hand = RaftHarness("a", "b", "c", "d")
+
+    def start_round():
+        hand.tick(2)
+        return PreVoteResponse(hand.sent()[-1].round, 0, granted=True)
+
+    def grant(response):
+        for peer in "bc":
+            hand.receive(peer, response)
+
+    earlier, later = start_round(), start_round()
+    grant(earlier)
+    hand.append(1, BASE)
+    grant(later)
+    assert not receivers(hand, RequestVote)
+    for term in (2, 3):
+        grant(start_round())
+        hand.receive("b", VoteGranted(term), VoteGranted(term - 1), VoteGranted(term))
+        assert (hand.standing().role, hand.standing().term) == (RaftRole.CANDIDATE, term)
+    hand.receive("c", VoteGranted(3))
+    assert hand.standing().role is RaftRole.LEADER
+
+
+def test_the_quorum_follows_the_connections_and_nothing_is_sent_over_a_lost_one():
+    hand = RaftHarness()
+    for peer, has_quorum in [("b", True), ("c", False)]:
+        hand.raft.receive(peer, encode_message(PreVote(1, *BASE)))
+        hand.raft.on_disconnected(peer)
+        hand.tick()
+        assert hand.standing().quorum == has_quorum
+    assert not hand.sent()
+
+
+@pytest.mark.parametrize("limits", [CompactionLimits(compact_entries=4), CompactionLimits(compact_bytes=400)])
+def test_a_failed_snapshot_is_requested_again_only_after_as_many_entries(limits):
+    hand = RaftHarness("a", limits=limits)
+    versions = []
+    for number in range(9):
+        hand.raft.propose(number, bytes(100))
+        for effect in (*hand.tick(), *hand.tick()):
+            if isinstance(effect, SnapshotRequested):
+                versions.append(effect.version)
+                hand.raft.provide_snapshot(effect.version, None)
+    assert versions == [versions[0], versions[0] + 4]
+
+
+def test_a_full_replay_keeps_failed_proposals_and_happens_once():
+    hand = RaftHarness()
+    hand.raft.propose(1, b"one")
+    assert list(map(type, hand.raft.tick_with_full_replay())) == [SnapshotInstalled, ProposalFailed]
+    assert hand.tick() == []
+
+
+def test_a_proposal_that_a_snapshot_covers_has_an_unknown_outcome():
+    hand = RaftHarness()
+    term = hand.elect("b")
+    hand.raft.propose(1, b"one")
+    hand.tick()
+    hand.receive("b", *dump_parts(NEWER, term=term + 1))
+    assert [(failure.number, failure.maybe) for failure in hand.refused] == [(1, True)]
+
+
+def test_a_restarted_voter_does_not_reuse_the_numbers_of_its_requests():
+    hand = RaftHarness()
+    numbers = set()
+    for _ in range(2):
+        hand.append(1, BASE)
+        hand.raft.propose(1, b"one")
+        hand.tick()
+        numbers.add(hand.sent()[-1].number)
+        hand.tick(2)
+        numbers.add(hand.sent()[-1].round)
+        hand.power_cut()
+    assert len(numbers) == 4
+
+
+def test_a_removed_voter_does_not_campaign():
+    hand = RaftHarness()
+    hand.append(1, BASE, (MEMBERSHIP + pack_msgpack(["rem", "a"]), 4, 1))
+    hand.tick(5)
+    assert hand.standing().voters == ("b", "c")
+    assert not receivers(hand, PreVote)

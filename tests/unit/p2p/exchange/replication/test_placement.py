@@ -2,13 +2,20 @@
 
 from collections import Counter
 
+import pytest
+
 from managers.files.file_ref import FileRef
 from p2p.exchange.replication.placement import (
+    DAY_S,
     LiveNodes,
+    choose_copy_targets,
     choose_replica_nodes,
+    find_unavailable_shards,
     fit_shards_to_quota,
     missing_assigned_shards,
+    superseded_shards,
 )
+from tests.support.nodes.exchange_node import fake_file, fake_shard
 
 NODES = frozenset("abcdefgh")
 DIGESTS = [f"{number:064x}" for number in range(400)]
@@ -109,3 +116,59 @@ def test_the_newest_that_fit_are_fetched_and_the_oldest_make_room():
 def test_what_was_given_up_is_not_fetched_again():
     newest = [ref(DIGESTS[number], at=number, own=False) for number in (5, 6)]
     assert fit_shards_to_quota(newest, [ref(DIGESTS[1], at=1)], 20) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("guests", "draining", "holders", "is_durable", "is_complete"),
+    [
+        ("", "", "a", False, False),
+        ("bc", "", "a", True, False),
+        ("bc", "", "bc", False, False),
+        ("abc", "", "a", False, False),
+        ("", "abc", "a", False, False),
+        ("", "abc", "ab", True, True),
+    ],
+)
+def test_guests_and_draining_nodes_count_as_holders_only_without_others(
+    guests, draining, holders, is_durable, is_complete
+):
+    live = LiveNodes("a", frozenset("abc"), guests=frozenset(guests), draining=frozenset(draining))
+    assert (live.is_durable(holders), live.is_fully_replicated(holders)) == (is_durable, is_complete)
+
+
+@pytest.mark.parametrize(
+    ("guests", "on_ring", "targets"),
+    [("ab", "", "ab"), ("b", "", "ab"), ("ab", "ab", "b"), ("b", "ab", "b"), ("a", "ab", "b")],
+)
+def test_a_guest_takes_a_copy_if_no_other_node_can(guests, on_ring, targets):
+    live = LiveNodes("a", frozenset("ab"), guests=frozenset(guests), on_ring=frozenset(on_ring))
+    listed = fake_shard(1).ref
+    assert set(choose_copy_targets(listed, [("a", listed)], live)) == set(targets)
+
+
+@pytest.mark.parametrize(("guests", "varies_by_day"), [("", True), ("a", False)])
+def test_the_shards_of_a_day_stay_together_and_those_of_a_guest_always(guests, varies_by_day):
+    live = LiveNodes("a", frozenset("abcdef"), guests=frozenset(guests))
+
+    def count_placements(step_s):
+        refs = (fake_shard(number * step_s).ref for number in range(8))
+        return len({choose_copy_targets(listed, [("a", listed)], live) for listed in refs})
+
+    assert count_placements(1) == 1
+    assert (count_placements(DAY_S) > 1) == varies_by_day
+
+
+def test_a_merged_shard_replaces_its_parts_only_if_it_is_durable_and_not_known_to_be_wrong():
+    live = LiveNodes("a", frozenset("ab"))
+    merged = fake_shard(1, parts=(fake_shard(1), fake_shard(2))).ref
+    copies = {merged.sha256: [("b", merged.model_copy(update={"parts": ()}))]}  # as an earlier release lists it
+    assert superseded_shards([merged], copies, live) == set(merged.parts)
+    assert not superseded_shards([merged], {}, live)
+    assert not superseded_shards([merged], copies, live, wrong=[merged.sha256])
+
+
+def test_a_shard_is_unavailable_only_if_it_is_neither_elsewhere_nor_merged():
+    lost, copied, merged = (fake_shard(age_s).ref for age_s in range(3))
+    silent = {"b": [lost, copied, merged, fake_file("net", b"net").ref], "c": [lost]}
+    (missing,) = find_unavailable_shards(silent, {copied.sha256}, {merged.stem})
+    assert (missing.nodes, missing.shards, missing.games, missing.rows) == (("b", "c"), 1, 2, 10)

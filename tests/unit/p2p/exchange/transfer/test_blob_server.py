@@ -4,18 +4,25 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import aiohttp
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from p2p.exchange.manifests import ChunkDigestList, ManifestPage
+from p2p.exchange.manifests import NET_CHUNK_BYTES, ChunkDigestList, ManifestPage
+from p2p.exchange.transfer import blob_server
+from p2p.exchange.transfer.blob_server import WAIT_MAX_S
+from p2p.exchange.transfer.weight_compression import ENCODING
+from p2p.transport.client.errors import RequestError
 from p2p.transport.client.signed_calls import CallRefusedError, NodeRequest, SignedClient
 from p2p.transport.server.connection_acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.refusal_log import RefusalLog
+from tests.support.builders.cluster_state import A
+from tests.support.nodes.exchange_node import fake_file, fake_shard
 from tests.support.nodes.file_holder import GAME, FileHolder, random_content, write_fake_shard
 from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.support.system.waiting import DEADLINE_S
@@ -181,3 +188,95 @@ def test_a_file_that_is_gone_since_is_missing(holder: FileHolder):
         assert caught.value.status == 404
 
     run(holder, test)
+
+
+class RecordedStream:
+    """Stands for a StreamResponse, and takes a second for each write."""
+
+    def __init__(self, status, headers):
+        self.status = status
+        self.headers = headers
+        self.body = None
+        self.is_complete = False
+
+    def enable_chunked_encoding(self):
+        pass
+
+    async def prepare(self, _request):
+        self.body = b""
+
+    async def write(self, piece):
+        await asyncio.sleep(1)
+        self.body += piece
+
+    async def write_eof(self):
+        self.is_complete = True
+
+
+@pytest.fixture
+def node(build_node, monkeypatch):
+    node = build_node("a")
+    monkeypatch.setattr(blob_server, "web", SimpleNamespace(**vars(web) | {"StreamResponse": RecordedStream}))
+    monkeypatch.setattr(blob_server, "monotonic", node.clock)
+    node.uploads = []
+    node.files.speed.record_transfer = lambda *upload: node.uploads.append(upload)
+    return node
+
+
+def call(node, route, digest="", headers=(), **query):
+    request = SimpleNamespace(method="GET", match_info={"sha256": digest}, headers=dict(headers), query=query)
+    return node.files.handlers[f"GET {route}"](request)
+
+
+def test_a_download_in_progress_is_relayed_as_its_chunks_arrive(node):
+    size = NET_CHUNK_BYTES
+    net = fake_file("net", CONTENT[: 2 * size + 5])
+    node.peers["b"].hold(net)
+    node.peers["b"].chunk_delay_s = WAIT_MAX_S + 5
+    node.start(node.files.fetcher.fetch(net.sha256, "net", GAME, ["b"]))
+
+    def get(byte_range, prefer="wait=999"):
+        return node.run(call(node, "/blobs/{sha256}", net.sha256, {"Range": f"bytes={byte_range}", "Prefer": prefer}))
+
+    for request, reason in [(("0-", ""), "missing"), (("1-",), "boundary"), (("x",), "boundary"), (("0-",), "yet")]:
+        with pytest.raises(RequestError, match=reason):
+            get(*request)
+    assert get("0-").body == net.content[:size], "the second chunk takes too long"
+    node.advance(15)
+    rest = get(f"{size}-")
+    assert (rest.body, rest.is_complete) == (net.content[size:], True)
+    assert rest.headers["Content-Range"] == f"bytes {size}-{2 * size + 4}/{2 * size + 5}"
+    assert node.uploads == [(size, 1), (size + 5, 2)]
+
+
+def test_an_upload_is_measured_and_a_file_that_has_vanished_is_not_found(node, tmp_path):
+    path = tmp_path / "file"
+    path.write_bytes(bytes(1000))
+    node.files.catalogue.add_unlisted_file(A, path)
+    response = node.run(call(node, "/blobs/{sha256}", A, {"Accept-Encoding": ENCODING}))
+    assert (response.headers["Content-Encoding"], response.is_complete) == (ENCODING, True)
+    assert node.uploads == [(len(response.body), 1)]
+    with pytest.raises(RequestError, match="power of two"):
+        node.run(call(node, "/blobs/{sha256}/chunks", A, bytes="100000"))
+    path.unlink()
+    for route in ("/blobs/{sha256}", "/blobs/{sha256}/chunks"):
+        with pytest.raises(RequestError, match="missing"):
+            node.run(call(node, route, A))
+
+
+def test_an_unfiltered_manifest_has_only_the_changes_since_a_known_root(node, monkeypatch):
+    monkeypatch.setattr(blob_server, "raw_json_response", ManifestPage.model_validate_json)
+    new, old, brief = map(fake_shard, (1, 2, 3))
+
+    def get(**query):
+        return node.run(call(node, "/manifest", **query))
+
+    node.store(old)
+    root = get().root
+    node.store(new, brief)
+    get()
+    node.files.table.delete([brief.ref])
+    delta = get(since=root)
+    assert (delta.since, delta.refs, delta.gone) == (root, (new.ref,), (brief.sha256,))
+    assert get(since=root, kind="shard").refs == get(since=root, game=GAME).refs == (new.ref, old.ref)
+    assert get(since=root, unless=delta.root).refs == ()

@@ -83,3 +83,20 @@ def test_where_nobody_can_send_all_ask_the_source():
 def test_overestimated_speeds_do_not_split_the_chain():
     spread, speeds = RelayChain(CHUNKS), {"a": 80, "b": 236, "c": 308, "d": 866}  # as reported on equal links
     assert [spread.assign_parent(node, [SOURCE], mbit=mbit) for node, mbit in speeds.items()] == [SOURCE, "a", "b", "c"]
+
+
+def test_a_lost_node_that_has_returned_is_not_removed_again_by_the_same_report():
+    relay = RelayChain(10)
+    relay.assign_parent("a", ["source"])
+    for _ in range(2):
+        relay.assign_parent("b", ["source"], lost=["a"])
+        relay.assign_parent("a", ["source"])
+    relay.assign_parent("b", ["source"], lost=["a"])
+    assert relay.assign_parent("c", ["source"]) == "a"
+
+
+def test_a_lost_node_that_cannot_send_frees_its_place_in_a_tree():
+    relay = RelayChain(2)
+    assert [relay.assign_parent(name, ["source"]) for name in "abc"] == ["source", "a", "a"]
+    assert relay.assign_parent("x", ["source"], mbit=0) == "c"
+    assert relay.assign_parent("y", ["source"], lost=["x"], mbit=0) == "c"

@@ -43,3 +43,7 @@ def test_frames_decode_to_their_content(size, symbols):
 def test_invalid_frames_are_rejected(encoded):
     with pytest.raises(InvalidFrameError):
         decode(encoded, 1000)
+
+
+def test_planes_with_few_different_bytes_shrink():
+    assert len(encode_frame(b"abc" * 4000)) < 4000

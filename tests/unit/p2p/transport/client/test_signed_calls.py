@@ -2,25 +2,35 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from types import SimpleNamespace
 
+import aiohttp
 import pytest
 from aiohttp import web
 
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from p2p.api.auth_middleware import SENDER
+from p2p.auth.node_key import NodeKey
 from p2p.auth.request_signatures import ENVELOPE_HEADER
+from p2p.transport.client import signed_calls
 from p2p.transport.client.signed_calls import (
     OFFSET_MAX_S,
+    RELAYED_S,
+    UNPROVEN_S,
+    CallerIdentity,
     CallError,
     CallRefusedError,
     CallTimeoutError,
+    NodeRequest,
     ResponseTooLargeError,
     SignedClient,
     UnreachableError,
 )
 from p2p.transport.server.error_responses import Handler
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
+from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
 
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at
@@ -426,3 +436,111 @@ def test_a_node_that_begins_a_new_life_is_asked_at_once_though_it_was_left_alone
         assert await ask(calls)
 
     run(made, test, breaker)
+
+
+class ScriptedHttp:
+    """A client whose addresses fail as `errors` says, without a network. The relayed address is b:0."""
+
+    def __init__(self, monkeypatch, addresses=("one", "two"), **options):
+        self.errors = {}
+        self.tried = []
+        monkeypatch.setattr(signed_calls, "HttpClient", lambda *_, **_options: self)
+        caller = CallerIdentity("a", lambda: "c" * 32, NodeKey(bytes(32)), int, lambda: WALL)
+        self.calls = SignedClient(caller, lambda _: addresses, CircuitBreaker(failure_threshold=2), **options)
+
+    async def open_websocket(self, address, *_, **_options):
+        self.tried.append(address)
+        await asyncio.sleep(1)
+        if address in self.errors:
+            raise self.errors[address]
+        return SimpleNamespace(status=200, content=aiohttp.streams.EMPTY_PAYLOAD, content_length=0, release=bool)
+
+    async def send_streaming(self, _method, address, *_, **_options):
+        return await self.open_websocket(address)
+
+
+def test_a_working_relay_is_preferred_for_a_while_and_a_working_address_for_good(monkeypatch):
+    http = ScriptedHttp(monkeypatch, dialler=object())
+
+    async def list_tried(after_s):
+        await asyncio.sleep(after_s)
+        http.tried.clear()
+        await ask(http.calls)
+        return http.tried
+
+    async def test():
+        http.errors = dict.fromkeys(["one", "two"], ConnectionResetError())
+        for _ in range(2):
+            assert await list_tried(0.6 * RELAYED_S) == ["one", "two", "b:0"]
+            assert await list_tried(0.6 * RELAYED_S) == ["b:0"]
+        http.errors = dict.fromkeys(["one", "b:0"], ConnectionResetError())
+        assert await list_tried(0) == ["b:0", "one", "two"]
+        assert await list_tried(0) == ["two"]
+        assert await list_tried(9 * RELAYED_S) == ["two"]
+
+    run_virtual(test())
+
+
+def test_a_missing_proof_opens_the_circuit_in_time_and_keeps_its_code(monkeypatch):
+    http = ScriptedHttp(
+        monkeypatch,
+        verify_address=lambda *_: asyncio.sleep(0, result=False),
+        find_proof_failure=lambda _: ("no_tls", "plain HTTP"),
+    )
+
+    async def expect_failure(reason):
+        with pytest.raises(UnreachableError, match=reason) as failure:
+            await ask(http.calls)
+        assert failure.value.codes == {"no_tls"}
+
+    async def test():
+        for reason in ("b: plain HTTP", "b: plain HTTP", "temporarily skipped"):
+            await expect_failure(reason)
+            await asyncio.sleep(UNPROVEN_S)
+        http.calls.reset_breaker("b")
+        await expect_failure("b: plain HTTP")
+        with pytest.raises(UnreachableError, match="one: the node did not prove"):
+            await http.calls.open_websocket("b", "/", timeout_s=5, bytes_max=1)
+
+    run_virtual(test())
+
+
+def test_any_response_ends_a_streak_of_failures(monkeypatch):
+    http = ScriptedHttp(monkeypatch, ["one"])
+    down = {"one": ConnectionResetError()}
+    for http.errors in (down, {}, down, {"one": CallRefusedError("b", 409, "conflict", "", {})}, down, down, down):
+        with suppress(CallError):
+            run_virtual(ask(http.calls))
+    assert len(http.tried) == 6
+
+
+@pytest.mark.parametrize(
+    ("addresses", "dialler", "reason"),
+    [
+        ([], None, "address is not known"),
+        ([], object(), "b: through other nodes: down$"),
+        (["one"], object(), "b: one: down$"),
+        (["one"] * 3, None, "no connection in 2.5 s"),
+    ],
+)
+def test_a_failed_websocket_says_why(monkeypatch, addresses, dialler, reason):
+    http = ScriptedHttp(monkeypatch, addresses, dialler=dialler)
+    http.errors = dict.fromkeys(["one", "b:0"], OSError("down"))
+    with pytest.raises(CallError, match=reason):
+        run_virtual(http.calls.open_websocket("b", "/", timeout_s=2.5, bytes_max=1))
+
+
+def test_only_the_latest_failed_nodes_are_remembered_and_a_callers_own_timeout_is_no_failure(monkeypatch):
+    monkeypatch.setattr(signed_calls, "NODES_MAX", 2)
+    calls = ScriptedHttp(monkeypatch).calls
+
+    async def test():
+        for name in "bcbd":
+            with pytest.raises(CallTimeoutError):
+                await calls.request(name, "GET", "/", timeout_s=0.5, bytes_max=1)
+        with pytest.raises(TimeoutError):
+            async with calls.open_response(NodeRequest("e", "GET", "/")):
+                raise TimeoutError
+
+    run_virtual(test())
+    assert calls.pop_failed_nodes() == {"b", "d"}

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import logging
+import resource
 import socket
 import ssl
 from io import BytesIO
@@ -15,10 +16,15 @@ from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, w
 from p2p.api.auth_middleware import auth_middleware
 from p2p.auth.principals import Principal
 from p2p.transport.server.connection_acceptor import (
+    LARGE_BODY_BUFFER_BYTES,
+    OPEN_FILES,
     RECEIVED_BYTES_MAX,
     ConnectionAcceptor,
     TimeoutProtocol,
     create_limited_runner,
+    enlarge_read_buffer,
+    raise_open_file_limit,
+    record_connection_auth,
 )
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
@@ -27,6 +33,7 @@ from p2p.transport.tls.contexts import create_server_context
 from tests.support.nodes.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
 from tests.support.system.certificates import write_certificate
 from tests.support.system.slow_reader import read_slowly
+from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
 
 LIMIT = ClientTimeout(total=DEADLINE_S)
@@ -302,3 +309,89 @@ def test_connections_that_are_displaced_in_a_burst_are_closed_at_once():
         asyncio.run(run())
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize(
+    ("soft", "hard", "raised"),
+    [
+        (1024, resource.RLIM_INFINITY, [OPEN_FILES]),
+        (1024, 2048, [2048]),
+        (2 * OPEN_FILES, 4 * OPEN_FILES, []),
+        (resource.RLIM_INFINITY, resource.RLIM_INFINITY, []),
+    ],
+)
+def test_the_limit_of_open_files_is_raised_as_far_as_allowed_and_never_lowered(monkeypatch, soft, hard, raised):
+    limits = []
+    monkeypatch.setattr(resource, "getrlimit", lambda _kind: (soft, hard))
+    monkeypatch.setattr(resource, "setrlimit", lambda _kind, limit: limits.append(limit[0]))
+    raise_open_file_limit()
+    assert limits == raised
+
+
+class FakeTransport(asyncio.Transport):
+    """Carries a TimeoutProtocol, and notes when it is aborted."""
+
+    def __init__(self):
+        super().__init__()
+        self.aborted_at = None
+        self.refusals = RefusalLog(float)
+        self.protocol = TimeoutProtocol(asyncio.Protocol(), ConnectionLimits(headers_s=20, reader_s=30), self.refusals)
+        self.protocol.connection_made(self)
+
+    def get_protocol(self):
+        return self.protocol
+
+    def abort(self):
+        self.aborted_at = asyncio.get_running_loop().time()
+        self.protocol.connection_lost(None)
+
+
+@pytest.mark.parametrize(
+    ("steps", "aborted_at", "logged"),
+    [
+        ("", 20, []),
+        ("receive", 20, ["slow_headers"]),
+        ("receive start", None, []),
+        ("receive start end", 23, []),
+        ("start pause", 32, ["slow_reader"]),
+        ("start pause send", 33, ["slow_reader"]),
+        ("start pause resume", None, []),
+        ("evict", 1, []),
+    ],
+)
+def test_a_connection_is_closed_when_its_client_makes_no_progress(steps, aborted_at, logged):
+    async def run():
+        transport = FakeTransport()
+        protocol = transport.protocol
+        sent_at = [0]
+        protocol.sent_s = lambda: sent_at[-1]
+        actions = {
+            "receive": lambda: protocol.buffer_updated(1),
+            "start": protocol.on_request_start,
+            "end": protocol.on_request_end,
+            "pause": protocol.pause_writing,
+            "resume": protocol.resume_writing,
+            "send": lambda: sent_at.append(asyncio.get_running_loop().time()),
+            "evict": protocol.slot.abort,
+        }
+        for step in steps.split():
+            await asyncio.sleep(1)
+            actions[step]()
+        await asyncio.sleep(1000)
+        return transport.aborted_at, list(transport.refusals.counts)
+
+    assert run_virtual(run()) == (aborted_at, logged)
+
+
+def test_an_admitted_request_marks_its_slot_and_has_a_large_buffer_until_it_ends():
+    async def run():
+        transport = FakeTransport()
+        protocol = transport.protocol
+        record_connection_auth(transport, known=True, is_valid=lambda: False)
+        assert (protocol.slot.known, protocol.slot.is_valid()) == (True, False)
+        enlarge_read_buffer(transport)
+        assert len(protocol.get_buffer(0)) == LARGE_BODY_BUFFER_BYTES
+        protocol.on_request_end()
+        assert len(protocol.get_buffer(0)) == RECEIVED_BYTES_MAX
+
+    run_virtual(run())
