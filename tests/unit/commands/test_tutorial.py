@@ -32,3 +32,12 @@ def test_a_wrong_move_is_explained_and_the_lesson_begins_again():
     assert shown.count("Gain two cells of territory") == 2
     assert "In one solution, seat 1 moves a ring from 0,0 to 3,0." in shown
     assert shown.endswith("To continue later: ringrift learn 5\n")
+
+
+def test_moves_are_narrated_undo_restarts_the_lesson_and_resigning_leaves_it():
+    shown = session("place", ["0,0 2", "undo", "resign"])
+    assert shown.startswith("You are seat 1.")
+    assert f"Lesson 3 of {len(LESSONS)}" in shown
+    assert "Seat 1 places 2 rings on 0,0." in shown
+    assert shown.count(find_lesson("place").tasks[0].prompt) == 2
+    assert shown.endswith("ringrift learn 3\n")

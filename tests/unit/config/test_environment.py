@@ -3,9 +3,11 @@
 import os
 import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from ringrift_core.config import environment
 from ringrift_core.config.environment import (
     VARIABLES,
     ConfigError,
@@ -263,3 +265,17 @@ def test_a_url_variable_that_names_another_node_is_reported():
     urls = {"RINGRIFT_P2P_URL": "http://a", "P2P_ORCHESTRATOR_URL": "http://a/", "RINGRIFT_COORDINATOR_URL": "http://b"}
     (warning,) = url_conflict_warnings(urls)
     assert warning.startswith("RINGRIFT_COORDINATOR_URL is ignored")
+
+
+def test_a_replaced_environment_has_only_the_new_variables(monkeypatch):
+    monkeypatch.setattr(environment, "os", SimpleNamespace(environ={"OLD": "1"}))
+    environment.replace_environment({"DNNL_MAX_CPU_ISA": "AVX2"})
+    assert environment.copy_environment() == {"DNNL_MAX_CPU_ISA": "AVX2"}
+    assert environment.onednn_isa_max() == "AVX2"
+
+
+def test_the_fallback_cache_is_never_a_folder_of_another_user(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    assert environment.fallback_cache_dir().parent == tmp_path
+    monkeypatch.setattr(environment, "os", SimpleNamespace(getuid=lambda: os.getuid() + 1))
+    assert environment.fallback_cache_dir() is None

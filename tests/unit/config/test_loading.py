@@ -337,3 +337,13 @@ def test_looking_for_wins_is_accepted_with_a_warning(said):
 @pytest.mark.parametrize("text", ["games: all", "games: [ALL]", "profile: improve"])
 def test_all_stands_for_the_twelve_games(said, text):
     assert len(set(said(text).settings.games)) == 12
+
+
+@pytest.mark.parametrize(("profile", "has_profile_values"), [(None, True), ("demo", False)])
+def test_a_file_owns_the_values_of_its_profile_but_none_that_are_overridden(tmp_path, profile, has_profile_values):
+    file = tmp_path / "settings.yaml"
+    file.write_text("profile: demo\nseed: 5\nnode: {port: 9000, cores: 1}\n")
+    variables = {"RINGRIFT_P2P_PORT": "9001"}
+    keys = set(load_settings(file, profile=profile, overrides={"seed": 6}, environment=variables).file_keys)
+    assert keys & {"seed", "node.port", "node.cores"} == {"node.cores"}
+    assert bool(keys - {"node.cores", "profile"}) == has_profile_values

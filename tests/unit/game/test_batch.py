@@ -6,6 +6,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game, GameBatch, batch
+from ringrift_core.game.batch import RaggedIds
 from tests.support.builders.positions import position
 
 
@@ -186,3 +187,36 @@ def test_a_container_with_fewer_cores_gets_fewer_threads(monkeypatch):
         with batch.lock_and_limit_threads(games):
             pass
     assert threads == [8, 128, 3, 128, 8, 128]
+
+
+@pytest.mark.parametrize(
+    ("ids", "offsets"),
+    [([[1], [2]], np.int64([0, 2])), ([1, 2], np.int32([0, 2])), ([], np.int64([])), ([1, 2], np.int64([1, 2])),
+     ([1, 2], np.int64([[0], [2]])), ([1, 2], np.int64([0, 3, 2]))],
+)  # fmt: skip
+def test_lists_that_a_kernel_would_misread_are_invalid(ids, offsets):
+    assert not RaggedIds(np.uint16(ids), offsets).is_valid()
+
+
+def test_arrays_of_the_wrong_type_or_length_never_reach_a_kernel():
+    batch = GameBatch.start("hex8_2p", 2)
+    for states in (batch.states.astype(np.int32), batch.states[0]):
+        with pytest.raises(RulesError, match="int16 rows"):
+            GameBatch(batch.board, batch.variant, states)
+    for symmetries in ([0], [0, -1]):
+        with pytest.raises(RulesError, match="one symmetry"):
+            batch.mapped(symmetries)
+    with pytest.raises(RulesError, match="one list of ids"):
+        batch.map_ids([0, 0], batch.legal([0]))
+    with pytest.raises(RulesError, match="must be integers"):
+        batch.apply(np.uint64([0, 1 << 63]))
+    batch.apply(np.uint64([0, 3]))
+
+
+def test_legal_decisions_follow_random_play_and_assignment():
+    batch = GameBatch.start("hex8_2p", 1)
+    placements = batch.legal()[0].tolist()
+    batch.play_random([1], plies=1)
+    assert batch.legal()[0].tolist() != placements
+    batch.assign([0], GameBatch.start("hex8_2p", 1))
+    assert batch.legal()[0].tolist() == placements

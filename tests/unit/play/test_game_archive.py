@@ -237,3 +237,31 @@ def test_a_game_of_a_merged_shard_keeps_its_players_and_win_chances(tmp_path, mo
     assert chances == pytest.approx(games[stem].root_values[:, 0], abs=0.01)
     with pytest.raises(MissingGameError):
         archive.replay_game(f"{merged.stem}.2")
+
+
+def write_listed_games(folder, times):
+    fields = {"config_key": "hex8_2p", "kind": "person", "agents": [{"name": "a"}] * 2, "choices": [], "findings": {}}
+    for number, modified_at in enumerate(times):
+        path = game_file_path(folder / "games", "person", "hex8_2p", f"{number:016x}")
+        write_game(path, fields | {"end": {"winner": 1, "reason": "ring", "plies": 0}})
+        os.utime(path, (modified_at, modified_at))
+
+
+@pytest.mark.parametrize(("cached_max", "lengths"), [(9, [2, 4]), (0, [2, 2])])
+def test_a_page_reads_a_limited_number_of_files_besides_the_cached_ones(tmp_path, monkeypatch, cached_max, lengths):
+    monkeypatch.setattr(shelf_module, "FILES_READ_MAX", 2)
+    monkeypatch.setattr(shelf_module, "CACHED_FILES_MAX", cached_max)
+    write_listed_games(tmp_path, range(5))
+    archive = shelf_in(tmp_path)
+    assert [len(archive.list_games(GamesQuery()).games) for _ in range(2)] == lengths
+
+
+def test_games_of_the_same_second_are_paged_by_their_ids(tmp_path):
+    write_listed_games(tmp_path, [7] * 3)
+    assert [row.id for row in shelf_in(tmp_path).list_games(GamesQuery(limit=1)).games] == [f"{0:016x}~n1"]
+
+
+def test_only_a_resigned_game_may_have_a_winner_before_its_end(tmp_path):
+    write_listed_games(tmp_path, [7])
+    with pytest.raises(StorageError, match="does not end as recorded"):
+        shelf_in(tmp_path).replay_game(f"{0:016x}~n1")

@@ -1,6 +1,7 @@
 """The file of the game that a job plays now, and which recorded games are deleted."""
 
 import os
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -123,3 +124,21 @@ def test_pruning_deletes_unfinished_files_but_not_those_of_other_programs(tmp_pa
         (tmp_path / name).write_text("x")
     prune_oldest_games(tmp_path, 0)
     assert [path.name for path in tmp_path.iterdir()] == ["selfplay.db"]
+
+
+def test_a_slow_disk_is_written_less_often_and_old_games_make_room(tmp_path):
+    recorder = GameRecorder(tmp_path, 0, "hex8_2p", "selfplay", count(0, 2).__next__)
+    recorder.players = [SeatInfo(name="net")]
+    choices = []
+    recorder.begin([0, 0], choices)
+    for _ in range(3):
+        recorder.record_search(FOUND)
+        choices.append(7)
+    (live,) = (tmp_path / "live").iterdir()
+    assert read_game(live).choices == ()
+
+    recorder.begin([0, 0], [])
+    recorder.finish_game(winner=1, reason="ring", plies=3)
+    (live,) = (tmp_path / "live").iterdir()
+    assert read_game(live).findings == {}
+    assert list((tmp_path / "selfplay").iterdir()) == []

@@ -1,7 +1,10 @@
 """`ringrift bench engine`."""
 
+from itertools import count
+
 import pytest
 
+from ringrift_core.commands.bench import engine
 from ringrift_core.commands.bench.engine import (
     bench_engine,
     format_engine_report,
@@ -41,3 +44,11 @@ def test_a_run_is_compared_with_the_bare_runs_around_it():
 def test_a_benchmark_of_nothing_is_refused():
     with pytest.raises(RulesError, match="at least 1"):
         bench_engine(ConfigKey("hex8", 2), games=0)
+
+
+def test_rates_are_per_second_of_play(monkeypatch):
+    monkeypatch.setattr(engine, "perf_counter", count(100, 0.5).__next__)
+    monkeypatch.setattr(engine, "usable_cores", lambda: 1)
+    report = engine.bench_engine(ConfigKey("hex8", 2), games=3, runs=1)
+    assert report.plies_per_s_per_core == report.plies_per_s_all_cores == 2 * report.plies
+    assert "on 1 (1.00 x); 6.0 games/s per core" in engine.format_engine_report(report)

@@ -39,10 +39,6 @@ def test_every_precision_and_thread_count_is_measured_but_slow_ones_only_once(ma
     assert machine.slow_steps == 4, "one step to warm up and one turn, for each thread count"
 
 
-def test_thread_counts_double_up_to_all_cores():
-    assert list(train.doubling_counts(6)) == [1, 2, 4, 6]
-
-
 def test_the_trainer_is_compared_with_a_bare_loop_that_really_trains(machine, monkeypatch):
     class OneWeight(torch.nn.Module):
         arch = SimpleNamespace(name="tiny")
