@@ -154,6 +154,7 @@ def test_the_estimate_in_elo_is_finite_even_where_all_games_are_won(tmp_path, on
     easy = {"random": 0.001, "heuristic": 0.9}
     report = play(spec(tmp_path, candidate=one, champion=other, games=2, games_max=2, qualify_games=4, rates=easy))[0]
     assert low <= report["elo"] <= high
+    assert report["share"] * report["games"] == report["wins"]
 
 
 def test_three_players_meet_in_whole_blocks(tmp_path):
@@ -428,3 +429,7 @@ def test_used_parts_are_counted_and_refused_ones_reported(tmp_path, monkeypatch)
         {"event": "refused", "part": "abc", "reason": "illegal move"},
         {"event": "taken", "parts": 2},
     ]
+
+
+def test_a_stopped_gauntlet_has_no_verdict(tmp_path):
+    assert play(spec(tmp_path), lambda: True) == [{"event": "stopped"}]

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.jobs import training
 from ringrift_core.jobs.ddp import step_rate
@@ -229,3 +230,26 @@ def test_other_ranks_wait_for_the_files_of_the_first_and_write_none(machine, ran
     assert machine.stages == ["barrier", "barrier", *stages]
     assert machine.reported("resumed") == resumed
     assert {path: path.read_bytes() for path in machine.out.iterdir() if path.is_file()} == files
+
+
+@pytest.mark.parametrize("version", [1, NET_VERSION])
+def test_a_restart_keeps_the_window_the_net_version_and_the_initial_weights(machine, version):
+    first = machine.prepare(net_version=version).trainer.average
+    window = machine.reported("window", "sha256")
+    machine.window = machine.window.model_copy(update={"rows_total": 10**6})
+    torch.rand(1)
+    second = machine.prepare().trainer.average
+    assert (second.arch.version, machine.reported("window", "sha256")) == (version, window)
+    assert all(map(torch.equal, first.parameters(), second.parameters()))
+
+
+@pytest.mark.parametrize(("weights_min", "is_rounded"), [(1, True), (10**9, False)])
+def test_a_candidate_is_registered_and_only_a_large_one_is_rounded(machine, monkeypatch, weights_min, is_rounded):
+    registered = []
+    registry = SimpleNamespace(register=lambda path, _now: registered.append(load_checkpoint(path).net.win.weight))
+    monkeypatch.setattr(training, "ModelRegistry", lambda _: registry)
+    monkeypatch.setattr(training, "ROUNDED_WEIGHTS_MIN", weights_min)
+    session = machine.prepare(registry=machine.out)
+    torch.nn.init.constant_(session.trainer.average.win.weight, 1025)
+    session.train_to_end(lambda: False)
+    assert [weight.max() for weight in registered] == [1024 if is_rounded else 1025]

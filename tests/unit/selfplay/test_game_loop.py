@@ -9,10 +9,13 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import InvalidArgumentError
+from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.search.evaluator import Evaluation, Positions, UniformEvaluator
+from ringrift_core.search.settings import default_settings
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
+from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding
+from ringrift_core.selfplay.unfinished_games import replay_unfinished
 from tests.support.builders.training_shards import games, strip_policy_targets
 
 
@@ -107,7 +110,7 @@ class Spectator:
         {"drawn_decisions": -1},
         {"full_share": 0},
         {"full_share": 1.1},
-        {"opponent_shares": (-0.1,)},
+        {"opponent_shares": (0.5, -0.1)},
         {"opponent_shares": (0.6, 0.6)},
     ],
 )
@@ -168,7 +171,7 @@ def test_a_change_of_players_restarts_the_searches_and_marks_the_takeover():
     next(play)
     selfplay.change([second])
     run_ticks(play, 8)
-    assert first.judged == second.judged[:1]
+    assert first.judged == [second.judged[0]]
     selfplay.change([first])
     (game,) = selfplay.unfinished()
     assert game.takeover == len(game.choices) > 0
@@ -188,5 +191,13 @@ def test_resumed_games_are_played_to_their_end_and_only_the_first_slot_is_record
     for number, game in finished.items():
         assert game.choices[: game.takeover].tolist() == beginnings[number].choices.tolist()
         assert set(game.flags[game.takeover :]) == {FULL}
+        replayed = replay_unfinished(GameBatch.start("hex8_2p", 1), [game])
+        replayed.advance()
+        assert GameEnding.of(replayed, [0]) == [game.ending]
     assert spectator.beginnings == [beginnings[0].choices.tolist()]
     assert (spectator.searches, spectator.endings) == (len(finished[0].targets), [finished[0].ending.plies])
+
+
+@pytest.mark.parametrize(("version", "recorded"), [(1, None), (2, 2)])
+def test_a_shard_names_every_search_version_but_the_first(version, recorded):
+    assert SelfplaySettings(search=default_settings(version)).to_record().get("search_version") == recorded

@@ -5,7 +5,7 @@ import os
 import subprocess
 import threading
 from concurrent.futures import Future
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from itertools import islice
 from types import SimpleNamespace
@@ -189,3 +189,38 @@ def test_a_silent_loader_fails_the_run(blocks, loaders, monkeypatch):
     monkeypatch.setattr(batch_feed, "SILENT_S", 0)
     with pytest.raises(TrainingError, match="has sent no batches"):
         taken(blocks.open(), 1, 1)
+
+
+@pytest.mark.parametrize("startable", [1, 2])
+def test_no_loader_or_descriptor_outlives_the_feed_even_if_a_start_fails(blocks, monkeypatch, startable):
+    processes = []
+    descriptors = set()
+
+    def open_file(_name):
+        descriptor = os.open(os.devnull, os.O_WRONLY)
+        descriptors.add(descriptor)
+        return descriptor
+
+    def close(descriptor):
+        descriptors.remove(descriptor)
+        os.close(descriptor)
+
+    def start(*_, **__):
+        if len(processes) == startable:
+            raise MemoryError
+        process = SimpleNamespace(stdin=io.BytesIO(), stdout=io.BytesIO(), fate=[])
+        process.kill = lambda: process.fate.append("killed")
+        process.wait = lambda: process.fate.append("reaped")
+        processes.append(process)
+        return process
+
+    monkeypatch.setattr(batch_feed, "create_memory_file", open_file)
+    monkeypatch.setattr(
+        batch_feed, "os", SimpleNamespace(pipe=lambda: (open_file("in"), open_file("out")), close=close)
+    )
+    monkeypatch.setattr(batch_feed, "subprocess", SimpleNamespace(Popen=start, PIPE=subprocess.PIPE))
+    with pytest.raises(MemoryError) if startable < 2 else nullcontext():
+        taken(blocks.open(), 2, 0)
+    assert not descriptors
+    assert [process.fate for process in processes] == [["killed", "reaped"]] * startable
+    assert all(process.stdin.closed and process.stdout.closed for process in processes)

@@ -9,6 +9,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
 from ringrift_core.training.loading.batch_stream import StreamCursor
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
+from ringrift_core.training.mixed_precision import MixedPrecision
+from ringrift_core.training.muon_optimiser import Muon
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from tests.support.builders.training_shards import KEY, all_samples, games, shard
@@ -94,3 +96,13 @@ def check_rank(rank, batch):
     dist.broadcast(first_weights, 0)
     assert torch.equal(trainer.flat_weights(), first_weights)
     assert "scaler" not in make_trainer(fp16=rank == 0, distributed=True).state_dict()
+
+
+@pytest.mark.parametrize("dtype", [torch.float32, torch.float16])
+def test_a_step_follows_the_unscaled_and_clipped_gradient(dtype):
+    weight = torch.zeros(2, requires_grad=True)
+    precision = MixedPrecision(CPU, dtype)
+    precision.backward(weight @ torch.tensor([30.0, -40.0]))
+    assert precision.step_unless_overflow(Muon([{"params": [weight]}], lr=0.1, weight_decay=0), [weight], norm_max=5)
+    assert weight.grad.tolist() == pytest.approx([3, -4])
+    assert weight.tolist() == pytest.approx([-0.1, 0.1])

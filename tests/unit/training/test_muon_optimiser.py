@@ -18,9 +18,9 @@ def test_matrices_move_as_with_the_muon_of_torch_and_biases_as_with_adamw(shape)
     weight, bias = torch.zeros(shape), torch.zeros(5)
     matrix, other_bias = weight.flatten(1).clone(), bias.clone()
     optimisers = (
-        Muon([{"params": [bias]}, {"params": [weight], "muon": True}], lr=0.1, weight_decay=1),
-        torch.optim.Muon([matrix], lr=0.1, weight_decay=1, adjust_lr_fn="match_rms_adamw"),
-        torch.optim.AdamW([other_bias], lr=0.1, weight_decay=1),
+        Muon([{"params": [bias]}, {"params": [weight], "muon": True}], lr=0.1, weight_decay=2),
+        torch.optim.Muon([matrix], lr=0.1, weight_decay=2, adjust_lr_fn="match_rms_adamw"),
+        torch.optim.AdamW([other_bias], lr=0.1, weight_decay=2),
     )
     for _ in range(5):
         weight.grad, bias.grad = torch.randn(shape), torch.randn(5)
@@ -35,8 +35,8 @@ def test_adamw_of_torch_and_muon_continue_from_each_others_state():
     """Earlier releases train with torch.optim.AdamW."""
     torch.manual_seed(1)
     weights = [torch.zeros(4, 3), torch.zeros(4, 3)]
-    ours = Muon([{"params": weights[:1]}], lr=0.1, weight_decay=1)
-    theirs = torch.optim.AdamW(weights[1:], lr=0.1, weight_decay=1)
+    ours = Muon([{"params": weights[:1]}], lr=0.1, weight_decay=2)
+    theirs = torch.optim.AdamW(weights[1:], lr=0.1, weight_decay=2)
     for _ in range(3):
         weights[0].grad = weights[1].grad = torch.randn(4, 3)
         ours.step()
@@ -58,3 +58,15 @@ for stop_at in (1, None):
 assert "torch._dynamo" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
+
+
+def test_a_loaded_state_replaces_settings_and_moments_unless_its_groups_differ():
+    weight = torch.zeros(2)
+    weight.grad = torch.ones(2)
+    saved = Muon([{"params": [weight]}], lr=0.5, weight_decay=0).state_dict()
+    optimiser = Muon([{"params": [weight]}], lr=0.1, weight_decay=0)
+    optimiser.step()
+    optimiser.load_state_dict(saved)
+    assert optimiser.state_dict() == saved
+    with pytest.raises(ValueError, match="different parameter groups"):
+        optimiser.load_state_dict(saved | {"param_groups": []})
