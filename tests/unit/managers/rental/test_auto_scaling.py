@@ -4,11 +4,20 @@ import pytest
 
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView
-from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
+from managers.rental.ledger import AccountStatus, BadHost, MachineTypeStats, RentalPhase
 from managers.rental.ledger_updates import machine_type, record_order_refused
 from managers.rental.offer_ranking import MatchedOffer, rank_offers
+from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import (
+    NOW,
+    build_ledger,
+    build_offer,
+    build_proof,
+    build_rental,
+    plan_with,
+)
 
 WORK, NONE = ClusterView(work="games"), ClusterView()
 
@@ -151,3 +160,42 @@ def test_a_machine_that_drains_for_want_of_work_is_called_back_and_a_useless_one
 
 def test_the_default_hourly_limit_also_guards_a_large_plan():
     assert RentalSettings(machines=(WISH,), max_nodes=100).plan.max_dollars_per_hour == 5
+
+
+@pytest.mark.parametrize("kind", ["failed_starts", "useless"])
+@pytest.mark.parametrize(("older", "probes", "count"), [(0, 0, 2), (0, 1, 1), (0, 2, 0), (3, 0, 1)])
+def test_after_failures_in_a_row_only_two_machines_test_whether_renting_works(kind, older, probes, count):
+    rentals = [build_rental(str(number), planned_at=at) for number, at in enumerate([0] * older + [NOW] * probes)]
+    ledger = build_ledger(*rentals, failed_at=NOW - 3600, **{kind: 3})
+    assert AutoScaler(RentalSettings()).count_rentable_machines(ledger, ClusterView(work="games"), NOW)[0] == count
+
+
+@pytest.mark.parametrize(
+    ("view", "reason"),
+    [({"progress": {}}, "only after a measured gain"), ({"join_problem": "no address"}, "no address")],
+)
+def test_the_first_check_gives_the_real_reason_for_renting_nothing(view, reason):
+    ledger = build_ledger(build_rental(), build_rental("bb"), proofs={"vast": build_proof(5)})
+    count, message = AutoScaler(RentalSettings()).decide_scale_up(ledger, ClusterView(work="games", **view), NOW)
+    assert count == 0
+    assert reason in message
+
+
+@pytest.mark.parametrize(("spare_dollars", "max_nodes", "count"), [(0.0001, None, 2), (-0.0001, None, 1), (5, 1, 1)])
+def test_a_selection_counts_the_installation_and_traffic_of_all_its_machines(spare_dollars, max_nodes, count):
+    price = TrafficPrice(download=0.02)
+    runway_s = 3601  # two starts, a drain, and the destruction of two machines
+    machine_dollars = 0.5 * runway_s / 3600 + TrafficCostMeter.start(price, 0).dollars_until(runway_s)
+    account = AccountStatus(listed_at=NOW, closed_at=NOW - 3600)
+    ledger = build_ledger(
+        plan=plan_with(budget_dollars=2 * machine_dollars + spare_dollars), accounts={"vast": account}
+    )
+    pool = MatchedOffer(
+        MachineRequest(provider="vast", max_nodes=max_nodes), build_offer(traffic_price=price, is_pool=True)
+    )
+    assert len(AutoScaler(RentalSettings()).preview_offers(ledger, [pool], 4, NOW)) == count
+
+
+def test_an_idle_machine_is_not_resumed_for_the_last_minutes_of_a_budget():
+    ledger = build_ledger(build_rental(phase="draining", may_return=True), past_dollars=9.9)
+    assert AutoScaler(RentalSettings()).machines_to_resume(ledger, ClusterView(work="games")) == []

@@ -7,16 +7,18 @@ import pytest
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.rental.auto_scaling import AutoScaler, count_useful_machines
 from managers.rental.cluster_view import ClusterView, GameProgress
-from managers.rental.gain_tracking import follow_gains
-from managers.rental.ledger import RentalEndCause, RentalPhase
+from managers.rental.gain_tracking import count_earned_machines, follow_gains
+from managers.rental.ledger import GainTracking, RentalEndCause, RentalPhase
 from managers.rental.limits import SURPLUS_S, release_unneeded
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetRentalPauses
 from ringrift_core.config.schema import Settings
+from tests.support.builders.cluster_state import GAME
 from tests.support.builders.learning_history import LearningHistory
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.unit.managers.rental.ledger_harness import HOUR, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental, plan_with
 
 GAMES = ("hex8_2p", "square8_2p")
 
@@ -178,3 +180,43 @@ def test_elo_that_the_owner_had_for_free_is_not_counted(start_elo, elo, bought):
     learner = LearningHistory(start_elo).promote(elo).learner
     state = ClusterState(learners={learner.game: learner})
     assert build_cluster_view(state, Settings(), RenterObservations()).trained_elo == bought
+
+
+def follow_second_budget(dollars, spent, progress, **fields):
+    """A budget of `dollars` was set four hours ago, when the cluster had already spent 100."""
+    since = NOW - 4 * 3600
+    gains = GainTracking(
+        since=since,
+        renewed_at=since,
+        budget_dollars=100 + dollars,
+        settings_revision=0,
+        start_dollars=100,
+        renewed_dollars=100,
+        machines=2,
+    )
+    ledger = build_ledger(
+        build_rental(), gains=gains, past_dollars=100 + spent, plan=plan_with(budget_dollars=100 + dollars), **fields
+    )
+    return follow_gains(ledger, ClusterView(progress=progress), NOW)
+
+
+@pytest.mark.parametrize(
+    ("dollars", "spent", "has_ended"), [(50, 15, False), (50, 16, True), (500, 39, False), (500, 40, True)]
+)
+def test_the_stake_depends_on_the_present_budget_and_not_on_earlier_spending(dollars, spent, has_ended):
+    assert (follow_second_budget(dollars, spent, {}).end is not None) == has_ended
+    assert follow_second_budget(dollars, spent, {}, end_all_at=NOW).end is None
+
+
+def test_the_latest_gain_renews_the_stake_from_what_had_been_spent_at_its_promotion():
+    gains = follow_second_budget(50, 4, {GAME: GameProgress(gain_times=(NOW - 9000, NOW - 7200, NOW - 3600))}).gains
+    assert (gains.renewed_dollars, gains.gained_at) == (103, {GAME: NOW - 3600})
+    assert gains.machines == 12  # 3 dollars as before and a stake of 8, for 1.75 hours at half a dollar
+
+
+def test_gains_are_not_tracked_without_machines_or_a_budget():
+    view = ClusterView(progress={})
+    emptied = follow_second_budget(50, 4, {}).model_copy(update={"rentals": {}})
+    assert follow_gains(emptied, view, NOW) == emptied
+    assert count_earned_machines(emptied.with_renting_resumed(), view) == 2
+    assert count_earned_machines(build_ledger(plan=plan_with(budget_dollars=0)), view) is None

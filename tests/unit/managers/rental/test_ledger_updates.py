@@ -1,10 +1,14 @@
 """From the intent to rent a machine to the proof that it is gone."""
 
+from dataclasses import replace
+
 import pytest
 
-from managers.rental.ledger import Ledger, RentalPhase
+from managers.rental.ledger import BadHost, Ledger, RentalPhase
 from managers.rental.ledger_updates import (
     RenterRoleGrant,
+    machine_type,
+    record_failed_start,
     record_listing_error,
     record_order_refused,
     record_order_unconfirmed,
@@ -14,6 +18,7 @@ from managers.rental.plan_edits import apply_plan_for_rent
 from managers.rental.provider import MachineStatus
 from ringrift_core.config.rental_section import RentalPlan
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_offer, build_rental, plan_with
 
 
 def test_a_machine_is_planned_starts_joins_drains_and_ends():
@@ -195,3 +200,29 @@ def test_a_machine_is_not_charged_for_the_time_before_its_order():
     harness.later(36)
     harness.watch({})
     assert harness.rental(name).dollars == pytest.approx(0.005)
+
+
+def test_failures_of_a_host_add_up_until_they_are_a_day_old():
+    hosts = {"vast/again": BadHost(failures=1, at=NOW - 60), "vast/old": BadHost(failures=1, at=NOW - 86_400)}
+    ledger = record_failed_start(build_ledger(bad_hosts=hosts), build_rental(host="again"), NOW)
+    assert (ledger.bad_hosts, ledger.failed_starts) == ({"vast/again": BadHost(failures=2, at=NOW)}, 1)
+
+
+def test_machines_with_similar_cores_are_of_one_kind():
+    assert machine_type(replace(build_offer(), cores=24)) == "1x RTX 4090, 16 cores"
+
+
+def test_a_working_machine_that_reappears_is_not_charged_twice_and_an_adopted_one_keeps_its_age():
+    harness = LedgerHarness()
+    harness.ledger = build_ledger(build_rental(absent_at=NOW - 600))
+    harness.list("aa", harness.machine("bb", started_at=NOW - 600))
+    known, adopted = harness.ledger.rentals.values()
+    assert (known.dollars, adopted.planned_at, adopted.why) == (0, NOW - 600, "")
+
+
+@pytest.mark.parametrize(("budget", "in_force"), [(0, 10), (20, 20)])
+def test_another_node_changes_the_plan_only_if_it_has_a_budget(budget, in_force):
+    ledger = take_over_ledger(
+        build_ledger(settings_plan=plan_with()), RenterRoleGrant("b", 2, 1), RentalPlan(budget_dollars=budget), NOW, 300
+    )
+    assert ledger.plan.budget_dollars == in_force

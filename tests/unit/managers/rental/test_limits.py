@@ -1,8 +1,14 @@
 """Machines are given back when the money or the plan wants it."""
 
+import pytest
+
+from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.ledger import RentalPhase
+from managers.rental.limits import release_over_limits, release_unneeded
 from managers.rental.provider import MachineStatus
+from ringrift_core.config.rental_section import RentalSettings
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental, list_phases, plan_with
 
 
 def with_plan(it: LedgerHarness, **changes) -> None:
@@ -59,3 +65,22 @@ def test_a_stopped_machine_counts_with_its_full_price():
     it.join("aa")
     it.list(it.machine("aa", MachineStatus.STOPPED, price=0.01))
     assert it.ledger.running_hourly_price == 0.5
+
+
+@pytest.mark.parametrize(("max_nodes", "is_exhausted"), [(2, True), (1, False)])
+def test_a_budget_is_not_used_up_if_it_is_short_only_because_of_surplus_machines(max_nodes, is_exhausted):
+    ledger = build_ledger(build_rental(), build_rental("bb"), past_dollars=9.7, plan=plan_with(max_nodes=max_nodes))
+    assert release_over_limits(ledger, RentalSettings(), NOW).is_exhausted == is_exhausted
+
+
+def test_a_lower_limit_ends_starting_machines_first_and_blames_no_host():
+    ledger = build_ledger(build_rental(phase="starting"), build_rental("bb"), plan=plan_with(max_nodes=1))
+    ledger = release_over_limits(ledger, RentalSettings(), NOW)
+    assert (list_phases(ledger), ledger.failed_starts) == (["ending", "joined"], 0)
+
+
+def test_the_machine_that_is_training_outlasts_a_surplus():
+    ledger = build_ledger(build_rental(), build_rental("bb"), surplus_since=1)
+    view = ClusterView({"guest.bb": RentedNodeActivity(True, is_busy=True)}, progress={}, useful_machines=1)
+    assert list_phases(release_unneeded(ledger, view, NOW)) == ["draining", "joined"]
+    assert release_unneeded(build_ledger(build_rental()), view, NOW).surplus_since is None

@@ -4,10 +4,13 @@ import pytest
 
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
-from managers.rental.ledger import RentalPhase
-from managers.rental.machine_health import extend_deadlines_after_pause
+from managers.rental.ledger import AccountStatus, RentalPhase
+from managers.rental.machine_health import extend_deadlines_after_pause, update_rental_phases
 from managers.rental.provider import MachineStatus
+from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
+from ringrift_core.config.rental_section import RentalSettings
 from tests.unit.managers.rental.ledger_harness import HOUR, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental, list_phases
 
 
 def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
@@ -119,3 +122,68 @@ def test_the_sleep_of_the_owner_counts_toward_no_deadline(timer):
     ledger = harness.ledger.with_rentals(harness.ledger.rentals[name].model_copy(update={timer: 1000.0}))
     now = 1060.0 + HOUR
     assert now - getattr(extend_deadlines_after_pause(ledger, HOUR, now).rentals[name], timer) == 60
+
+
+def poll_once(ledger, node=None, **view):
+    nodes = {} if node is None else {"guest.aa": node}
+    return update_rental_phases(ledger, ClusterView(nodes, **view), RentalSettings(), NOW)
+
+
+@pytest.mark.parametrize(
+    ("fields", "node", "phase"),
+    [
+        ({"phase": "starting"}, RentedNodeActivity(is_heard=False), "starting"),
+        ({"heard_at": NOW - 60, "absent_at": NOW - 60}, None, "ending"),
+        ({"phase": "draining", "since": NOW - 599}, RentedNodeActivity(True), "draining"),
+        (
+            {"phase": "draining", "since": NOW - 600, "gpu_idle_since": 1, "gpus": 1},
+            RentedNodeActivity(True, gpu_computes=False),
+            "ending",
+        ),
+        ({"since": NOW - 999}, RentedNodeActivity(True), "joined"),
+        ({"since": NOW - 1000}, RentedNodeActivity(True), "draining"),
+        (
+            {"traffic": TrafficCostMeter(price=TrafficPrice(upload=0.01), dollars_per_hour=1)},
+            RentedNodeActivity(True),
+            "joined",
+        ),
+    ],
+)
+def test_a_phase_ends_when_its_time_is_up_and_idling_without_work_is_no_fault(fields, node, phase):
+    ledger = build_ledger(build_rental(**fields), accounts={"vast": AccountStatus(listed_at=NOW)})
+    ledger = poll_once(ledger, node, count_delay_s=100)
+    assert (list_phases(ledger), ledger.useless) == ([phase], 0)
+
+
+def test_only_elo_that_is_gained_while_machines_are_rented_counts():
+    ledger = build_ledger()
+    for rentals, elo in [([build_rental()], 100), ([build_rental()], 130), ([], 500), ([build_rental()], 600)]:
+        ledger = poll_once(ledger.model_copy(update={"rentals": {}}).with_rentals(*rentals), trained_elo=elo, elo=elo)
+    assert (ledger.rented_elo, ledger.elo_before) == (30, 100)
+
+
+@pytest.mark.parametrize(
+    ("phase", "ordered_at", "streak", "failed_at"),
+    [("joined", 1, 3, NOW), ("joined", 9, 2, 0), ("starting", 1, 1, NOW)],
+)
+def test_a_failed_start_extends_the_streak_unless_a_later_order_has_joined(phase, ordered_at, streak, failed_at):
+    broken = build_rental("bb", "starting", planned_at=5, status=MachineStatus.FAILED)
+    ledger = build_ledger(
+        build_rental("aa", phase, planned_at=ordered_at),
+        broken,
+        build_rental("cc", planned_at=0, heard_at=NOW),
+        failed_starts=2,
+    )
+    ledger = poll_once(ledger, RentedNodeActivity(True))
+    assert (ledger.failed_starts, ledger.failed_at) == (streak, failed_at)
+
+
+def test_a_gpu_that_is_not_needed_neither_ages_as_idle_nor_ends_a_streak_of_faults():
+    rental = build_rental(gpus=1, gpu_idle_since=NOW - 100, heard_at=NOW - 30)
+    ledger = poll_once(build_ledger(rental, useless=2), RentedNodeActivity(True, games=5))
+    assert (ledger.rentals[rental.name].gpu_idle_since, ledger.useless) == (NOW - 70, 2)
+
+
+def test_a_pause_moves_no_time_into_the_future():
+    ledger = build_ledger(build_rental(since=NOW - 5))
+    assert extend_deadlines_after_pause(ledger, 600, NOW) == ledger

@@ -1,18 +1,25 @@
 """Machines are compared by their speed, whatever they were given to play."""
 
+from dataclasses import replace
+
 import pytest
 
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
+from managers.rental.ledger import MachineTypeStats
+from managers.rental.ledger_updates import machine_type
 from managers.rental.machine_health import update_rental_phases
-from managers.rental.offer_ranking import MatchedOffer, rank_offers
+from managers.rental.offer_ranking import MatchedOffer, evaluation_work, rank_offers, record_work
+from managers.rental.traffic_costs import TrafficPrice
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import ReportSelfplayCount
 from managers.state.records.learners import SelfplayCount
+from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import Settings
 from tests.fake_gpu.cost_model import NETS, batch_s
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.unit.managers.rental.ledger_harness import WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_offer, build_rental
 
 
 def measure_speed(board, size, gpu="RTX 4090", training_minutes=()):
@@ -62,3 +69,41 @@ def test_a_cheap_host_with_too_few_cores_comes_last():
     offers = (harness.offer(0.1, cores=2), harness.offer(0.5, cores=16), harness.offer(0.4, cores=4))
     ranked = rank_offers(harness.ledger, [MatchedOffer(WISH, offer) for offer in offers])
     assert [choice.offer.cores for choice in ranked] == [4, 16, 2]
+
+
+@pytest.mark.parametrize(
+    ("before", "is_heard", "evaluations", "hours"),
+    [(10, True, 30, 0.5), (50, True, 0, 0.5), (0, True, 0, 0), (10, False, 0, 0)],
+)
+def test_work_is_measured_between_two_counts(before, is_heard, evaluations, hours):
+    node = RentedNodeActivity(is_heard, evaluations={GAME: 40}, only_plays_with_nets=True)
+    rental = record_work(
+        build_rental(evaluations={GAME: before}, heard_at=NOW - 1800),
+        ClusterView({"guest.aa": node}, net_sizes={GAME: "nano"}),
+        NOW,
+    )
+    assert (rental.work, rental.work_hours) == (evaluations * evaluation_work(GAME, "nano"), hours)
+
+
+def test_two_machines_of_an_unknown_kind_are_tried_beside_the_best_measured_one():
+    def choice(gpu, price, **fields):
+        return MatchedOffer(MachineRequest(provider="vast"), replace(build_offer(price=price), gpu=gpu, **fields))
+
+    best = choice("fast", 0.5)
+    slow = choice("slow", 0.4)
+    unknown = [choice("new", price) for price in (0.6, 0.7, 0.8)]
+    starved = choice("starved", 0.1, gpus=2, cores=4)
+    kinds = {
+        machine_type(best.offer): MachineTypeStats(work=100, work_hours=1),
+        machine_type(slow.offer): MachineTypeStats(work=500, work_hours=10),
+    }
+    ranked = rank_offers(build_ledger(past_kinds=kinds), [starved, *unknown, slow, best])
+    assert ranked == [best, *unknown[:2], slow, unknown[2], starved]
+
+
+def test_paid_downloads_cost_more_than_paid_uploads_because_of_the_installation():
+    download, upload = (
+        MatchedOffer(MachineRequest(provider="vast"), build_offer(traffic_price=TrafficPrice(**{way: 0.01})))
+        for way in ("download", "upload")
+    )
+    assert download.price_with_traffic > upload.price_with_traffic

@@ -6,10 +6,11 @@ from pydantic import ValidationError
 from managers.rental import plan_edits
 from managers.rental.cost_report import BudgetChangeRequest, apply_budget_request
 from managers.rental.ledger import Ledger, RentalEndCause
-from managers.rental.plan_edits import describe_plan_values
+from managers.rental.plan_edits import apply_plan_for_rent, close_rental, describe_plan_values, plan_for_budget
 from ringrift_core.config.rental_section import RentalPlan
 from ringrift_core.config.schema import Settings
 from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_records import build_ledger
 
 EMPTY = Ledger(cluster="0123abcd", node="a")
 
@@ -100,3 +101,13 @@ def test_the_chosen_disks_hold_the_installation_and_the_default_quotas():
     installation_gb = 8
     needed_gb = installation_gb + settings.exchange.shards_gb + settings.exchange.nets_gb + settings.node.disk_floor_gb
     assert min(request.disk_gb for request in plan_edits.plan_for_budget(50, ["vast"]).machines) >= needed_gb
+
+
+@pytest.mark.parametrize(("dollars", "hourly", "machines"), [(1, 2, 10), (50, 10, 50), (100_000, 300, 300)])
+def test_the_limits_keep_a_budget_from_being_spent_at_once(dollars, hourly, machines):
+    chosen = plan_for_budget(dollars, ["vast"])
+    assert (chosen.max_dollars_per_hour, chosen.max_nodes) == (hourly, machines)
+
+
+def test_rent_without_a_plan_resumes_after_ctrl_c():
+    assert apply_plan_for_rent(close_rental(build_ledger(), 1), RentalPlan()).end is None

@@ -69,3 +69,11 @@ def test_a_ledger_of_version_1_opens_whole_and_its_machines_are_charged_for_past
     it.list(it.machine("aa", traffic_price=PRICE))
     ended = it.ledger.with_rentals_closed(*it.ledger.rentals.values())
     assert (ended.spent_dollars, ended.traffic_dollars) == pytest.approx((0.5 + FIRST_HOUR, FIRST_HOUR))
+
+
+def test_a_burst_raises_the_estimate_gradually_and_one_lower_counter_means_a_restart():
+    baseline = TrafficReading(at=0, received_bytes=0, sent_bytes=10**9)
+    meter = TrafficCostMeter(price=TrafficPrice(upload=0.01), reading=baseline)
+    burst = meter.record(TrafficReading(at=90, received_bytes=0, sent_bytes=11 * 10**9))
+    assert burst.dollars_per_hour == pytest.approx(0.4)  # a tenth of the measured four dollars
+    assert meter.record(TrafficReading(at=90, received_bytes=5, sent_bytes=0)).settled_dollars == 0

@@ -2,11 +2,28 @@
 
 import pytest
 
+from managers.cluster.hardware_reports import OWN_VERSIONS, GpuReport, NodeGpus
+from managers.cluster.heartbeat_table import NodeReport
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.state.records.learners import SelfplayCount
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import A, selfplay, single_node
+from tests.support.builders.cluster_state import GAME, START, A, B, C, selfplay, single_node
 from tests.support.builders.rented_fleet import MeteredFleet
+from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    RENTAL_1,
+    make_ended_job,
+    make_gauntlet,
+    make_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_play,
+    make_rating,
+    make_run,
+    make_state,
+)
 from tests.unit.managers.rental.ledger_harness import PLAN, LedgerHarness
 
 
@@ -100,3 +117,63 @@ def test_renting_stops_while_training_keeps_failing():
 def test_a_gpu_is_expected_to_compute_only_with_a_job(start, computes):
     [node] = view(MeteredFleet(1).start_all(**start)).nodes.values()
     assert node.gpu_computes is computes
+
+
+def view_snapshot(*records, observed=None, **fields):
+    configured = build_settings(safety={"max_consecutive_failures": 1})
+    return build_cluster_view(make_state(*records, **fields), configured, observed or RenterObservations())
+
+
+def test_the_proof_sees_runs_and_gauntlets_that_are_active_or_have_just_ended():
+    jobs = [
+        make_ended_job(make_run(), ago_s=3600),
+        make_ended_job(make_run(), ago_s=60),
+        make_job(make_gauntlet()),
+        make_job(make_play()),
+    ]
+    assert {job.id for job in view_snapshot(*jobs).recent_jobs} == {"j1", "j2"}
+
+
+@pytest.mark.parametrize(
+    ("task", "is_measured"), [(make_play(), True), (make_run(), False), (make_play(model="heuristic"), False)]
+)
+def test_the_speed_of_a_machine_is_measured_only_while_all_its_jobs_play_with_nets(task, is_measured):
+    seen = view_snapshot(make_member(RENTAL_1), make_job(make_play(), RENTAL_1), make_job(task, RENTAL_1))
+    assert seen.nodes[RENTAL_1].only_plays_with_nets == is_measured
+
+
+@pytest.mark.parametrize(
+    ("task", "played_ago_s", "failed_at"), [(make_run(), 0, START), (make_play(), 0, 0), (make_play(), 3600, START)]
+)
+def test_failing_selfplay_blocks_a_game_only_if_no_other_machine_plays_it(task, played_ago_s, failed_at):
+    learner = make_learner(data={"a": SelfplayCount(games=1, rows=1, newest_at=START - played_ago_s)})
+    assert view_snapshot(learner, make_ended_job(task, status="failed")).progress[GAME].failed_at == failed_at
+
+
+@pytest.mark.parametrize(("how", "rated"), [("gate", 2), ("manual", 0)])
+def test_progress_counts_gains_of_trained_nets_and_ratings_of_tested_ones(how, rated):
+    learner = make_learner(
+        make_net(A, job=None), champions=[A, B, C], how=how, ladder_ratings={A: make_rating(1300), B: make_rating(1500)}
+    )
+    progress = view_snapshot(learner).progress[GAME]
+    assert (progress.gain_times, progress.rated_champions) == ((3600,), rated)
+    assert view_snapshot(make_learner()).elo == 0
+
+
+@pytest.mark.parametrize(
+    ("job", "trouble", "session", "computes"),
+    [
+        (make_job(make_play(), RENTAL_1), "", 1, False),
+        (make_job(make_play(), RENTAL_1), "", 0, None),
+        (make_job(make_play(), RENTAL_1, status="leased"), "", 1, None),
+        (make_job(make_play(model="heuristic"), RENTAL_1), "", 1, None),
+        (make_job(make_play()), "it fell off the bus", 1, False),
+    ],
+)
+def test_an_idle_gpu_is_at_fault_if_a_current_report_shows_it_broken_or_needed(job, trouble, session, computes):
+    gpu = GpuReport(
+        index=0, name="GPU", uuid="u", memory_bytes=None, memory_free_bytes=None, busy_percent=0, trouble=trouble
+    )
+    report = NodeReport(session=session, versions=OWN_VERSIONS, gpus=NodeGpus(devices=(gpu,)))
+    seen = view_snapshot(make_member(RENTAL_1, gpus=1), job, observed=RenterObservations(reports={RENTAL_1: report}))
+    assert seen.nodes[RENTAL_1].gpu_computes is computes

@@ -1,5 +1,7 @@
 """Why a job stands where it stands, in words."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
@@ -7,14 +9,25 @@ from managers.deciders.scheduling.free_capacity import ReportedCapacity
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.job_resources import GB, NET_BYTES
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.report.job_details import DispatchContext, explain_job_status
+from managers.events.records import EventRow
+from managers.report.job_details import (
+    DispatchContext,
+    JobFilter,
+    build_job_detail,
+    explain_job_status,
+    find_job_node,
+    list_job_rows,
+)
+from managers.report.learning.champion_eta import EtaEstimator
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.records.jobs import Job
 from tests.support.builders.cluster_state import (
     GAME,
     NODE,
     OTHER_GAME,
+    START,
     A,
+    B,
     StateBuilder,
     digest,
     selfplay,
@@ -22,6 +35,7 @@ from tests.support.builders.cluster_state import (
     training,
 )
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_ended_job, make_job, make_play, make_run, make_state
 from tests.unit.managers.split_gauntlet_state import PLAYED, SplitGauntletState
 
 
@@ -143,3 +157,34 @@ def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
     cluster.do(Complete(job=part, fence=fence, outcome=PLAYED))
     around = DispatchContext(cluster.state, cluster.now)
     assert explain_job_status(cluster.gauntlet(), around).endswith("champion; parts played by other nodes: 1 by b")
+
+
+@pytest.mark.parametrize(
+    ("fields", "names"),
+    [
+        ({"status": "active"}, ["j0", "j1"]),
+        ({"status": "ended"}, ["j2"]),
+        ({"game": OTHER_GAME}, ["j1"]),
+        ({"kind": "training"}, ["j2"]),
+        ({"net": "bb"}, ["j0"]),
+    ],
+)
+def test_each_filter_selects_its_jobs(fields, names):
+    state = make_state(
+        make_job(make_play(model=B), "a"), make_job(make_play(game=OTHER_GAME)), make_ended_job(make_run())
+    )
+    rows, _ = list_job_rows(EtaEstimator(state, START), {}, JobFilter(**fields), 10)
+    assert [row.id for row in rows] == names
+
+
+def test_the_events_of_a_job_are_its_history_and_name_its_last_node():
+    entries = [
+        SimpleNamespace(
+            event=SimpleNamespace(job_id=name, node_id=node),
+            row=EventRow(seq=seq, type="TEST", timestamp=1, source="a", event_id="e", payload={}),
+        )
+        for seq, (name, node) in enumerate([("job", "b"), ("job", None), ("other", "c")])
+    ]
+    detail = build_job_detail(make_ended_job(make_run()), None, DispatchContext(make_state(), START), entries)
+    assert ([row.seq for row in detail.history], detail.outcome["steps"]) == ([0, 1], 100)
+    assert [find_job_node(make_job(make_run(), node), entries) for node in ("a", None)] == ["a", "b"]

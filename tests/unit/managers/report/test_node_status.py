@@ -11,13 +11,14 @@ from managers.cluster.heartbeat_table import NodeReport, NodesSnapshot
 from managers.deciders.decision import wait_condition
 from managers.events.records import ActivityLine
 from managers.events.transition_text import describe_transitions
-from managers.jobs.progress_summary import JobProgress
+from managers.jobs.progress_summary import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.installer import champion_file_condition
 from managers.report.diagnostics.advice import build_advice_rows
+from managers.report.diagnostics.problems import RENTAL_ENDED
 from managers.report.learning.listings import list_model_rows
-from managers.report.node_status import JobActivity, StatusInputs, build_node_status
+from managers.report.node_status import JobActivity, StatusInputs, build_node_status, select_listed_peers
 from managers.report.status_cache import describe_unhealthy_nodes
 from managers.report.status_records import (
     JOBS_MAX,
@@ -27,6 +28,7 @@ from managers.report.status_records import (
     NodeStatus,
     encode_status,
 )
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import compute_health
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Fail, HaltAll, InitClusterId, Join, ReportSelfplayCount, ResumeAll, TakeRole
@@ -34,12 +36,35 @@ from managers.state.ports import JobUsage
 from managers.state.printable_line import LINE_MAX, one_line
 from managers.state.records.jobs import JobTable
 from managers.state.records.learners import SelfplayCount
-from managers.state.records.members import LEADER
+from managers.state.records.members import LEADER, Halt, RoleLease
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
-from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest, rollback, single_node
-from tests.support.builders.statuses import PLAIN
+from tests.support.builders.cluster_state import (
+    GAME,
+    OTHER_GAME,
+    START,
+    A,
+    StateBuilder,
+    add_net_command,
+    digest,
+    gauntlet_outcome,
+    rollback,
+    single_node,
+)
+from tests.support.builders.settings import build_settings
+from tests.support.builders.statuses import PLAIN, game_status, node_row
+from tests.unit.managers.deciders.snapshots import (
+    make_ended_job,
+    make_gauntlet,
+    make_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_play,
+    make_run,
+    make_state,
+)
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
@@ -374,3 +399,76 @@ def test_a_net_that_was_not_trained_here_is_not_called_a_candidate():
     loop.do(add_net_command(digest(1)))
     (text,) = (text for event, _, text in told(loop) if event == "candidate_added")
     assert text.endswith("was added")
+
+
+def snapshot_status(*records, sections=(), state_fields=(), **inputs):
+    configured = build_settings(node={"node_id": "a"}, training={"trigger_threshold_games": 100}, **dict(sections))
+    state = make_state(make_member(), *records, **dict(state_fields))
+    return build_node_status(StatusInputs(state, configured, START, (GAME,), **{"running": True} | inputs))
+
+
+@pytest.mark.parametrize(("unsaved", "counted_per_h", "in_s"), [(30, 3600, 50), (500, 3600, 1), (30, None, 25)])
+def test_unsaved_games_bring_the_next_run_closer_but_do_not_start_it(unsaved, counted_per_h, in_s):
+    work = {"j0": JobActivity(job_progress=JobProgress(gauge=ProgressMetrics(unsaved_games=unsaved, per_s=2)))}
+    [game] = snapshot_status(
+        make_learner(make_net(), rows=1000), make_job(make_play(), "a"), work=work, games_per_h={GAME: counted_per_h}
+    ).games
+    assert game.milestones[0].in_s == in_s
+    assert game.pace.startswith("A nano net")
+    assert "staleness" in game.share_parts
+
+
+def test_a_stopped_node_has_no_role_no_leader_and_no_forecast():
+    roles = {LEADER: RoleLease(name=LEADER, node="a", session=1, seq=1, until=START)}
+    stopped = snapshot_status(state_fields={"roles": roles}, running=False)
+    assert (stopped.role, stopped.leader_id, stopped.term, stopped.games[0].milestones) == ("none", None, None, ())
+
+
+def test_a_paused_game_has_no_forecast_and_jobs_of_removed_games_are_still_listed():
+    run = make_run(game=OTHER_GAME)
+    paused = snapshot_status(make_job(run), make_ended_job(run), sections={"paused_games": (GAME,)})
+    [game] = paused.games
+    assert (game.milestones, game.games_per_h) == ((), None)
+    assert game.bundled_elo is not None
+    assert [job.game for job in paused.jobs] == [OTHER_GAME]
+
+
+@pytest.mark.parametrize(("counted_before", "jobs", "unsaved"), [(10, 1, 20), (10, 0, 0), (30, 1, 0)])
+def test_the_shown_total_may_fall_once_selfplay_has_stopped_or_games_were_withdrawn(counted_before, jobs, unsaved):
+    before = (game_status(games=counted_before, unsaved_games=30),)
+    [game] = snapshot_status(make_learner(rows=1000), *[make_job(make_play(), "a")] * jobs, before=before).games
+    assert game.unsaved_games == unsaved
+
+
+def test_a_champion_is_not_credited_with_the_gauntlet_of_another_net():
+    [game] = snapshot_status(
+        make_learner(champions=[A]), make_ended_job(make_gauntlet(), outcome=gauntlet_outcome())
+    ).games
+    assert game.champion.win_rates == ()
+
+
+@pytest.mark.parametrize("has_rental_ended", [False, True])
+def test_the_end_of_a_rental_replaces_only_the_lack_of_workers(has_rental_ended):
+    ended = Condition(type=ConditionType.NO_COMPUTE, reason=RENTAL_ENDED, message="ended", severity=Severity.INFO)
+    halt = Halt(by="ann", reason="test", at=5)
+    reported = snapshot_status(
+        make_member(cores=0),
+        make_member("b"),
+        silent={"b": "silent"},
+        conditions=(ended,) * has_rental_ended,
+        state_fields={"halt": halt},
+    )
+    by_type = {condition.type: condition for condition in reported.conditions}
+    assert (by_type[ConditionType.NO_COMPUTE] == ended) == has_rental_ended
+    assert by_type[ConditionType.HALTED].since == 5
+
+
+@pytest.mark.parametrize("fields", [{"alive": False}, {"unfit": "its disk is full"}])
+def test_a_silent_or_unfit_peer_is_listed_however_late_it_joined(fields):
+    peers = (*(node_row(str(number)) for number in range(PEERS_MAX)), node_row("last", **fields))
+    assert select_listed_peers(peers)[-1].node_id == "last"
+
+
+def test_a_status_that_cannot_fit_ends_up_without_its_lists(monkeypatch):
+    monkeypatch.setattr("managers.report.status_records.STATUS_BYTES_MAX", 10)
+    assert json.loads(encode_status(PLAIN.model_copy(update={"notes": ("note",) * 100})))["notes"] == []

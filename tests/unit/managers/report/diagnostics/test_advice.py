@@ -1,18 +1,20 @@
 """What is wrong, what it costs, and a remedy that there is."""
 
+import pytest
+
 from managers.deciders.learning.limits import CANDIDATES_STUCK
 from managers.files.records import MissingShards
 from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.diagnostics.advice_records import AdviceRow
-from managers.report.diagnostics.problems import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
+from managers.report.diagnostics.problems import PLATEAU_REMEDY, RENTAL_ENDED, RENTAL_STARTING, SEE_JOBS, SEE_MACHINES
 from managers.report.status_lists import FindingRow, WaitReasonRow
 from managers.report.status_records import DaemonRow, NodeStatus
-from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from p2p.api.routes import find_route
-from tests.support.builders.cluster_state import GAME
-from tests.support.builders.statuses import NOW, game_status, node_row, status
+from tests.support.builders.cluster_state import GAME, OTHER_GAME
+from tests.support.builders.statuses import NOW, champion_status, game_status, node_row, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 
@@ -208,3 +210,85 @@ def test_more_than_fits_is_counted():
     names = [f"hex8_{number}p" for number in range(ADVICE_MAX + 3)]
     found = build_advice(status(*(game_status(name, 1, held="x") for name in names)))
     assert (len(found.advice), found.more) == (ADVICE_MAX, 3)
+
+
+def reported_condition(name, **fields):
+    return Condition(type=ConditionType[name], **{"message": "it is broken"} | fields)
+
+
+def rows_for(*conditions, **fields):
+    return build_advice_rows(status().model_copy(update={"conditions": conditions} | fields))
+
+
+@pytest.mark.parametrize(
+    ("conditions", "ids"),
+    [
+        (
+            [
+                reported_condition("NO_COMPUTE", reason=RENTAL_ENDED),
+                reported_condition("GPU_TIME_WASTED"),
+                reported_condition("HALTED"),
+            ],
+            ["halted"],
+        ),
+        ([reported_condition("NO_COMPUTE", reason=RENTAL_STARTING), reported_condition("GPU_TIME_WASTED")], ["waste"]),
+        (
+            [reported_condition("NODE_DOWN", node="b"), reported_condition("NODE_UNSCHEDULABLE", node="b")],
+            ["machines down"],
+        ),
+        ([reported_condition("DISK_FILLING", severity=Severity.INFO)], []),
+        ([reported_condition("SELFPLAY_STALLED", reason="Failing")], ["waits selfplay"]),
+    ],
+)
+def test_a_condition_gets_no_row_if_it_needs_no_action_or_another_implies_it(conditions, ids):
+    assert [row.id for row in rows_for(*conditions)] == ids
+
+
+@pytest.mark.parametrize(
+    ("name", "node", "text"),
+    [
+        ("DISK_FILLING", "", "It is broken."),
+        ("DISK_FILLING", "b", "b: it is broken."),
+        ("GPU_DEGRADED", "b", "It is broken."),
+    ],
+)
+def test_a_row_links_only_to_a_named_node_and_a_known_game(name, node, text):
+    [row] = rows_for(reported_condition(name, node=node, game="hexagonal_4p"))
+    assert (row.text, row.node, row.game) == (text, node or None, None)
+
+
+@pytest.mark.parametrize(
+    ("name", "why"), [("DISK_FILLING", "Full. Also affected: y."), ("SERVICE_DOWN", "x: full; y: full.")]
+)
+def test_conditions_of_one_node_are_told_apart_by_their_subjects(name, why):
+    [row] = rows_for(*(reported_condition(name, node="b", subject=subject, detail="full") for subject in "xy"))
+    assert row.why.strip() == why
+
+
+def test_a_rollback_is_offered_only_if_that_game_has_a_previous_champion():
+    games = (game_status(champion=champion_status(1, previous=None)), game_status(OTHER_GAME, hours=1))
+    rows = rows_for(*(reported_condition("CHAMPION_REGRESSED", game=game.game) for game in games), games=games)
+    assert [row.remedy.path for row in rows] == [None, "/admin/rollback"]
+
+
+def test_lost_games_of_one_configuration_weigh_by_its_part_of_the_cluster():
+    conditions = [
+        reported_condition("GAMES_UNAVAILABLE", game=GAME, value=80),
+        reported_condition("NODE_DOWN", node="b"),
+    ]
+    rows = rows_for(*conditions, games=(game_status(games=100), game_status(OTHER_GAME)), alive_peer_count=1)
+    assert [row.cost for row in rows] == ["1 of 2 machines", "80 of 100 games"]
+
+
+@pytest.mark.parametrize(("games_per_h", "ids"), [(70, ["machines down", "slow"]), (30, ["slow", "machines down"])])
+def test_a_slow_machine_is_ranked_by_the_share_of_games_that_it_loses(games_per_h, ids):
+    slow = node_row("c", expected_per_h=100, games_per_h=games_per_h, causes=[{"kind": "heat", "text": "hot"}])
+    cluster = status(conditions=(reported_condition("NODE_DOWN", node="b"),), alive_peer_count=1)
+    assert [row.id for row in build_advice_rows(cluster, [slow])] == ids
+    for changes in ({"alive": False}, {"unfit": "full"}, {"draining": True}):
+        assert build_advice_rows(status(), [slow.model_copy(update=changes)]) == ()
+
+
+@pytest.mark.parametrize(("paused", "schema", "hints"), [(False, 3, 1), (True, 3, 0), (False, 2, 0)])
+def test_the_bundled_nets_are_suggested_only_where_they_could_be_used(paused, schema, hints):
+    assert len(build_advice(status(game_status(paused=paused), schema_version=schema)).hints) == hints

@@ -3,9 +3,10 @@
 import pytest
 
 from managers.cluster.hardware_reports import GpuReport, MachineCondition, MachineReport, NodeGpus
-from managers.report.diagnostics.gpu_problems import IDLE_S, find_gpu_conditions
+from managers.report.diagnostics.gpu_problems import IDLE_S, describe_gpu, find_gpu_conditions
 from managers.state.commands import Drain
-from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import START, A, StateBuilder, selfplay, training
+from tests.unit.managers.deciders.snapshots import make_helper, make_job, make_member, make_run, make_state
 
 GIB = 1 << 30
 
@@ -91,3 +92,35 @@ def test_what_a_node_has_noticed_of_its_gpus_is_passed_on(cluster: StateBuilder)
     )
     rows = find_gpu_conditions(cluster.state, cluster.now, {}, {"a": MachineReport(lacks=lacks)})
     assert [it.message for it in rows] == ["a: the driver was upgraded; restart"]
+
+
+IDLE_GPU = GpuReport(
+    index=0, name="T4", uuid="u", memory_bytes=16 * 10**9, memory_free_bytes=12 * 10**9, busy_percent=3, trouble=""
+)
+
+
+@pytest.mark.parametrize(
+    ("changes", "text"),
+    [
+        ({}, "3 % busy, 4.0 of 16.0 GB in use, no job"),
+        ({"busy_percent": None, "memory_bytes": None}, "load unknown, memory unknown, no job"),
+        ({"trouble": "lost"}, "lost"),
+    ],
+)
+def test_a_gpu_is_described_by_what_its_driver_gives(changes, text):
+    assert describe_gpu(IDLE_GPU.model_copy(update=changes)) == f"GPU 0 T4: {text}"
+
+
+@pytest.mark.parametrize(
+    ("job", "count"),
+    [
+        (make_job(make_run(), ago_s=600), 1),
+        (make_job(make_run(), "a", ago_s=5), 0),
+        (make_job(make_run(), "b", ago_s=600), 0),
+        (make_job(make_helper(), ago_s=600), 0),
+    ],
+)
+def test_a_job_that_is_new_remote_or_optional_is_not_waiting_for_an_idle_gpu(job, count):
+    gpus = NodeGpus(devices=(IDLE_GPU, IDLE_GPU.model_copy(update={"index": 1, "memory_free_bytes": 1})))
+    conditions = find_gpu_conditions(make_state(make_member(gpus=2), job), START, {"a": gpus})
+    assert [condition.message.endswith("what it is waiting for") for condition in conditions] == [True] * count

@@ -1,5 +1,7 @@
 """The headline: the first sentence that is true, each from a status that was made for it."""
 
+from functools import partial
+
 import pytest
 
 from managers.report.diagnostics.advice import build_advice
@@ -18,8 +20,9 @@ from managers.report.status_records import (
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
-from tests.support.builders.cluster_state import GAME, digest
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, digest
 from tests.support.builders.statuses import HOUR_S, NOW, champion_status, game_status, node_row, status
+from tests.unit.managers.deciders.snapshots import make_rating
 
 VOTERS = ("a", "b", "c", "d", "e")
 HALT = Halt(by="admin", reason="the fan is loud", at=NOW - 2 * HOUR_S)
@@ -209,3 +212,49 @@ def test_a_paused_game_is_not_expected_to_improve():
     assert build_advice(status(paused)).advice == ()
     assert headline(status(paused)).text == "Training is paused for hex8_3p."
     assert "hex8_3p" not in words(status(game_status(hours=1), paused))
+
+
+@pytest.mark.parametrize(
+    ("fields", "headline_id", "level"),
+    [
+        ({}, "stronger", "news"),
+        ({"kind": "bundled"}, "training", "quiet"),
+        ({"kind": "manual"}, "training", "news"),
+        ({"plateau_since": 1, "improved_at": 1}, "training", "news"),
+    ],
+)
+def test_only_a_recently_earned_champion_counts_as_an_improvement(fields, headline_id, level):
+    champion = champion_status(1, vs_bundled=make_rating(1).vs_bundled, **fields)
+    chosen = build_advice(status(game_status(champion=champion), game_status(OTHER_GAME), uptime_s=60)).headline
+    assert (chosen.id, chosen.level) == (headline_id, level)
+    assert "Latest champion: hex8_2p v4 wins 50 %" in chosen.second
+
+
+def test_the_latest_rollback_is_the_headline():
+    games = [
+        game_status(game, champion=champion_status(hours, kind="rollback"))
+        for game, hours in ((GAME, 2), (OTHER_GAME, 1))
+    ]
+    assert build_advice(status(*games)).headline.id == f"rollback {OTHER_GAME}"
+
+
+def test_before_any_champion_the_game_that_is_furthest_is_named():
+    games = [
+        game_status(game, step=CandidateStage(number=1, share=share, text="Training"))
+        for game, share in ((GAME, 0.1), (OTHER_GAME, 0.9))
+    ]
+    assert build_advice(status(*games)).headline.text.startswith(f"No champion yet for {OTHER_GAME}")
+
+
+@pytest.mark.parametrize(
+    ("fields", "verdict", "cause"),
+    [
+        ({"kind": "manual"}, "too weak", "The latest candidate of square8_2p: too weak."),
+        ({"plateau_since": 1}, "", "No cause was found."),
+    ],
+)
+def test_a_plateau_without_a_forced_promotion_in_it_is_explained_by_the_latest_verdict(fields, verdict, cause):
+    candidate = partial(CandidateStatus, sha256=A, version=1, status="not_passed", elo=None)
+    first = game_status(champion=champion_status(9, **fields), candidates=(candidate(at=1, reason="older"),))
+    second = game_status(OTHER_GAME, candidates=(candidate(at=2, reason=verdict),))
+    assert build_advice(status(first, second)).headline.second == cause

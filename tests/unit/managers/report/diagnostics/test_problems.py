@@ -7,11 +7,17 @@ from managers.cluster.hardware_reports import OWN_VERSIONS
 from managers.cluster.heartbeat_table import NodeReport
 from managers.deciders.decision import wait_condition
 from managers.report.diagnostics.advice import build_advice
-from managers.report.diagnostics.problems import derive_conditions, escalate_severity
+from managers.report.diagnostics.problems import (
+    cluster_up_since,
+    derive_conditions,
+    escalate_severity,
+    has_schedulable_workers,
+    own_conditions,
+)
 from managers.report.diagnostics.status_adapter import restore_conditions
 from managers.report.node_status import StatusInputs, build_node_status
 from managers.report.status_cache import SUSPENDED_S, GameResumeTracker
-from managers.report.status_records import CONDITIONS_MAX
+from managers.report.status_records import CONDITIONS_MAX, DaemonRow
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
@@ -20,7 +26,7 @@ from managers.state.records.settings import SettingsChangeSource
 from p2p.api.public.status import merge_advice
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, StateBuilder, single_node
-from tests.support.builders.statuses import HOUR_S, NOW, game_status, status
+from tests.support.builders.statuses import HOUR_S, NOW, PLAIN, champion_status, game_status, node_row, status
 from tests.unit.managers.report.diagnostics.test_advice import everything
 
 BACKUP = Condition(
@@ -142,3 +148,52 @@ def test_a_heartbeat_that_fails_during_an_election_raises_no_alarm(unfit, for_s,
     snapshot = status(self=status().self.model_copy(update={"unfit": unfit}))
     (condition,) = (row for row in derive_conditions(snapshot) if row.type is ConditionType.NODE_UNSCHEDULABLE)
     assert escalate_severity(condition.model_copy(update={"since": snapshot.at - for_s}), snapshot).severity == severity
+
+
+@pytest.mark.parametrize(
+    ("fields", "details"),
+    [
+        ({"stalled": True}, ["it is stalled"]),
+        ({"state": "failed"}, ["failed"]),
+        ({"state": "failed", "last_error": "no disk"}, ["no disk"]),
+        ({"stalled": True, "critical": True}, []),
+    ],
+)
+def test_an_optional_service_that_is_down_says_why(fields, details):
+    row = DaemonRow(
+        **{"state": "running", "critical": False, "stalled": False, "restarts": 0, "last_error": ""} | fields
+    )
+    assert [condition.detail for condition in status(daemons={"BACKUP": row}).conditions] == details
+
+
+@pytest.mark.parametrize(("hours", "paused", "count"), [(1, False, 1), (7, False, 0), (1, True, 0)])
+def test_a_rollback_is_reported_for_some_hours_while_its_game_is_training(hours, paused, count):
+    cluster = status(game_status(champion=champion_status(hours, kind="rollback"), paused=paused))
+    assert len(own_conditions(cluster, ConditionType.CHAMPION_ROLLED_BACK)) == count
+
+
+@pytest.mark.parametrize("draining", [False, True])
+def test_a_coordinator_depends_on_its_peers_but_a_drain_is_no_fault(draining):
+    cluster = status(self=PLAIN.self.model_copy(update={"cores": 0}), peers=(node_row("b", draining=draining),))
+    assert (has_schedulable_workers(cluster), cluster.conditions) == (not draining, ())
+
+
+def test_silence_and_a_lost_quorum_leave_the_alarm_to_the_outage_monitor():
+    peer = node_row("b", alive=False, unfit="full", unfit_reason="DiskPressure")
+    cluster = status(
+        peers=(peer,), voters=("b",), missing_voters=("b",), health=Health(status="failing", reasons=("no leader",))
+    )
+    lasting = [
+        escalate_severity(condition.model_copy(update={"since": 1}), cluster) for condition in cluster.conditions
+    ]
+    assert [condition.severity for condition in lasting] == ["info", "info"]
+
+
+def test_stuck_work_needs_attention_unless_a_duty_watches_it():
+    waits = [wait_condition(GAME, work, "it fails", is_stuck=True) for work in ("training", "canary")]
+    assert [condition.needs_attention for condition in derive_conditions(status(), waits)] == [False, True]
+
+
+def test_a_session_that_is_only_a_counter_is_not_a_start_time():
+    cluster = status(peers=(node_row("b", session=3),), uptime_s=60)
+    assert cluster_up_since(cluster) == cluster.at - 60

@@ -14,12 +14,25 @@ from managers.cluster.heartbeat_table import DUPLICATE_NODE, NodeReport, NodesSn
 from managers.deciders.decision import wait_condition
 from managers.report.cluster_status import build_node_rows
 from managers.report.diagnostics.advice import build_advice_rows, slow_node_conditions
-from managers.report.diagnostics.slowdowns import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
+from managers.report.diagnostics.slowdowns import (
+    SlowdownInputs,
+    add_slowdown_causes,
+    expected_games_per_h,
+    summarize_gpu_models,
+)
 from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, MarkJobStarted
-from tests.support.builders.cluster_state import GAME, selfplay, single_node, training
-from tests.support.builders.statuses import status
+from tests.support.builders.cluster_state import GAME, START, selfplay, single_node, training
+from tests.support.builders.statuses import node_row, status
+from tests.unit.managers.deciders.snapshots import (
+    make_ended_job,
+    make_job,
+    make_member,
+    make_play,
+    make_run,
+    make_state,
+)
 
 LATER_S = 1000.0
 
@@ -242,3 +255,48 @@ def test_alike_gpus_are_named_once():
         for it, name in enumerate(["NVIDIA GeForce RTX 4090", "NVIDIA GeForce RTX 4090", "Tesla T4"])
     ]
     assert summarize_gpu_models(gpus) == ["2 x RTX 4090", "1 x T4"]
+
+
+def analyze_node(*records, **fields):
+    """Node a has four cores. No node has reported its processor or its boot id."""
+    report = NodeReport(session=1, versions=OWN_VERSIONS, machine=MachineReport(cores=4))
+    state = make_state(make_member(), make_member("b"), make_member("coordinator", 0), *records)
+    inputs = SlowdownInputs(state, NodesSnapshot(reports=dict.fromkeys("ab", report)), START)
+    return add_slowdown_causes([node_row("a", **fields), node_row("b")], inputs)[0]
+
+
+@pytest.mark.parametrize(
+    ("records", "fields", "causes"),
+    [
+        ([], {"round_trip_s": 0.1}, ["the queue is empty"]),
+        ([], {"round_trip_s": 2.0}, ["its round trip to the leader takes 2.0 s"]),
+        ([], {"draining": True}, []),
+        ([], {"unfit": "full", "unfit_reason": "DiskPressure"}, []),
+        ([make_job(make_run())], {}, ["1 job waiting, but none can run on this machine"]),
+        ([make_ended_job(make_run(), ago_s=5)], {}, []),
+        ([make_job(make_play(), "a", ago_s=600)], {}, ["the queue is empty"]),
+        ([make_job(make_play(), "a", ago_s=600, cores=3)], {}, []),
+        ([make_job(make_play(), "a", status="leased", started_at=None)], {}, []),
+    ],
+)
+def test_idle_cores_are_a_cause_only_if_they_are_many_lasting_and_otherwise_unexplained(records, fields, causes):
+    assert [cause.text.rpartition("; ")[2] for cause in analyze_node(*records, **fields).causes] == causes
+
+
+def test_the_hardware_names_gpus_by_their_model_if_that_is_known():
+    gpu = GpuReport(
+        index=0, name="Tesla T4", uuid="u", memory_bytes=None, memory_free_bytes=None, busy_percent=None, trouble=""
+    )
+    assert analyze_node(gpus=2).hardware == "4 cores, 2 GPUs"
+    assert analyze_node(gpus=2, gpu_devices=(gpu, gpu)).hardware == "4 cores, 2 x T4"
+
+
+def test_a_machine_is_compared_with_the_full_speed_of_working_machines_of_its_hardware():
+    rows = [
+        node_row("half", hardware="gpu", games_per_h=500),
+        node_row("unfit", hardware="gpu", games_per_h=9000, unfit="full"),
+        *(node_row(name, hardware="gpu") for name in ("new", "newer")),
+        *(node_row(name, hardware="cpu", games_per_h=10) for name in "xy"),
+    ]
+    shares = {row.node_id: 1.0 for row in rows} | {"half": 0.5}
+    assert expected_games_per_h(rows, shares)["new"] == 1000

@@ -5,17 +5,29 @@ import pytest
 from managers.cluster.game_rates import IDLE_S, PARTS, SHARD_S, WINDOW_S, GamesPerHourMeter
 from managers.jobs.progress_summary import ProgressMetrics, RunTimeEstimate, format_progress
 from managers.report.learning.champion_eta import (
+    DURATIONS_MAX,
     VERDICTS_MIN,
     EtaEstimator,
     SelfplayRate,
+    candidate_stage,
     pass_probability,
     predict_milestones,
 )
 from managers.report.learning.durations import UNKNOWN, FallbackDurationModel, TimeEstimate
 from managers.report.text_format import format_short_duration
 from managers.state.commands import HaltAll, Join
+from managers.state.records.learners import NetStatus
 from ringrift_core.config.schema import Settings
-from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
+from tests.support.builders.cluster_state import GAME, START, A, B, StateBuilder, digest, single_node
+from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    make_ended_job,
+    make_learner,
+    make_member,
+    make_net,
+    make_run,
+    make_state,
+)
 
 
 def expected(
@@ -233,3 +245,17 @@ def test_the_guess_for_a_run_uses_the_bootstrap_steps_only_without_a_net():
     new, trained = single_node(), taught(60)
     assert guess_s(new, bootstrap_steps=10) < guess_s(new, steps=10) == guess_s(new)
     assert guess_s(trained, steps=10) < guess_s(trained, bootstrap_steps=10) == guess_s(trained)
+
+
+def test_only_the_latest_runs_and_the_measured_rate_count():
+    state = make_state(
+        make_member(), make_ended_job(make_run(), took_s=9000), *[make_ended_job(make_run())] * DURATIONS_MAX
+    )
+    estimator = EtaEstimator(state, START, guess=FallbackDurationModel(state, build_settings()))
+    assert estimator.typical_job_duration(GAME, "training").high_s == 10
+    assert estimator.time_to_play_games(GAME, 5, SelfplayRate(per_h=60)).likely_s == 300
+
+
+def test_a_pass_against_a_former_champion_is_not_the_last_stage():
+    state = make_state(make_learner(make_net(B, status=NetStatus.PASSED), champions=[A]))
+    assert candidate_stage(EtaEstimator(state, START), GAME, 1, 10, {}).number == 0

@@ -5,16 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
+from managers.deciders.decision import wait_condition
 from managers.events.event_text import describe_event
 from managers.events.transition_text import describe_transitions, describe_verdict
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory
+from managers.report.cluster_status import build_champion_rows
 from managers.report.diagnostics.advice import build_advice
-from managers.report.learning.champion_strength import RATING_WAIT_MAX_S, RatingWait
+from managers.report.learning.champion_strength import RATING_WAIT_MAX_S, RatingWait, explain_missing_rating
 from managers.report.learning.curve_export import CSV_COLUMNS, encode_csv
 from managers.report.learning.gate_reports import gate_report_from_file, gate_report_from_state
 from managers.report.learning.listings import list_elo_rows, list_model_rows
 from managers.report.learning.training_curves import build_learning_curves
+from managers.report.status_records import DaemonRow
 from managers.state.commands import HaltAll
 from managers.state.records.tasks import AblationResult
 from p2p.api.prometheus_collector import render_metrics
@@ -26,7 +29,9 @@ from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.evaluation.gate.roles import OpponentRole
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.champion_ratings import RESULT, build_status, queue_rating, rate_champion
-from tests.support.builders.cluster_state import GAME, START, A, B, C, gauntlet_outcome
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, C, gauntlet_outcome
+from tests.support.builders.statuses import PLAIN, champion_status, game_status, node_row
+from tests.unit.managers.deciders.snapshots import make_state
 from tests.unit.managers.event_recorder import EventRecorder
 from tests.unit.managers.stored_gauntlets import played
 
@@ -159,3 +164,34 @@ def test_ablations_are_reported_apart_from_the_released_matchups():
     assert [row.label for row in report.ablations] == ["the search without a net"]
     cluster.promote(A)
     assert "the search without a net 80 % (70-90)" in game_configs_table(build_status(cluster)).rows[0][4]
+
+
+@pytest.mark.parametrize(
+    ("role", "service", "stuck", "reason"),
+    [
+        ("leader", "stopped", (GAME, "canary"), "ServiceStopped"),
+        ("follower", "stopped", (GAME, "canary"), "Waiting"),
+        ("leader", "running", (OTHER_GAME, "rating"), "Waiting"),
+        ("leader", "running", (GAME, "rating"), "NoCompute"),
+    ],
+)
+def test_only_the_leaders_service_and_the_games_own_job_hold_up_a_rating(role, service, stuck, reason):
+    daemon = DaemonRow(state=service, critical=False, stalled=False, restarts=0, last_error="")
+    node = PLAIN.model_copy(
+        update={
+            "role": role,
+            "daemons": {"RATINGS": daemon},
+            "conditions": (wait_condition(*stuck, "no", is_stuck=True),),
+            "peers": (node_row("b"),),
+        }
+    )
+    assert explain_missing_rating(make_state(), node, game_status(hours=1)).champion.unrated_reason == reason
+
+
+@pytest.mark.parametrize(
+    ("kind", "was_the_goal", "is_over"), [("gate", False, False), ("manual", True, False), ("manual", False, True)]
+)
+def test_a_command_does_not_wait_for_untested_successors_of_its_champion(kind, was_the_goal, is_over):
+    games = (game_status(champion=champion_status(0, kind=kind, unrated_reason="Running")),)
+    node = PLAIN.model_copy(update={"games": games, "champions": build_champion_rows(games)})
+    assert RatingWait(node if was_the_goal else PLAIN).is_over(node) == is_over

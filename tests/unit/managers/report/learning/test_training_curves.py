@@ -112,3 +112,9 @@ def test_an_open_tensorboard_follows_repeated_exports(tmp_path):
         export_tensorboard(tmp_path, GAME, curves.model_copy(update={"runs": (*curves.runs[:-1], unrated)}))
         assert len({event.step for event in events.Reload().Scalars("validation/policy")}) == runs
     assert len(EventAccumulator(str(tmp_path / GAME)).Reload().Scalars("validation/policy")) == 4
+
+
+def test_the_middle_of_a_run_has_half_of_its_samples_time_and_cost():
+    [run] = build_example_curves(1).runs
+    middle = next(point for point in run.curve if point.step == run.steps / 2)
+    assert (middle.samples, middle.at, middle.dollars) == (run.samples / 2, (run.started_at + run.ended_at) / 2, 1)

@@ -12,12 +12,14 @@ from managers.report.diagnostics.notification_planning import TEXT_MAX
 from managers.report.summary.builder import build_summary
 from managers.report.summary.costs import USAGE_INTERVALS_MAX, record_game_usage, split_cost
 from managers.report.summary.text import format_summary
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.records.learners import NetStatus
 from p2p.cli.node_commands.status import render_node_status
 from ringrift_core.errors import InvalidArgumentError
 from tests.support.builders import nights
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, selfplay
 from tests.support.builders.nights import HOUR_S, Night
+from tests.support.builders.statuses import game_status
 
 
 def one_game(elo_gains=(60, 120), failed_tests=0, **settings) -> Night:
@@ -197,3 +199,48 @@ def test_a_period_beyond_the_remembered_champions_says_so(period, is_partial):
     learner = night.learners[GAME]
     night.learners[GAME] = learner.model_copy(update={"reigns": learner.reigns[2:]})
     assert ("latest 200 champions" in build_summary(night.inputs(), period).strength.detail) is is_partial
+
+
+@pytest.fixture(scope="module")
+def gaining():
+    night = one_game()
+    night.spend(9.0, machines=1)
+    return night.inputs()
+
+
+@pytest.mark.parametrize(
+    ("changes", "trend"),
+    [
+        ({"games": (game_status(stuck=99),)}, "unclear"),
+        ({"conditions": (Condition(type=ConditionType.NO_IMPROVEMENT, message="none"),)}, "unclear"),
+        (
+            {"conditions": (Condition(type=ConditionType.TRAINING_STALLED, message="stalled", game=OTHER_GAME),)},
+            "gaining",
+        ),
+        (
+            {
+                "conditions": (
+                    Condition(type=ConditionType.TRAINING_STALLED, message="stalled", game=GAME, forwarded=True),
+                )
+            },
+            "gaining",
+        ),
+    ],
+)
+def test_signs_of_a_plateau_end_a_trend_but_problems_elsewhere_do_not(gaining, changes, trend):
+    summary = build_summary(replace(gaining, status=gaining.status.model_copy(update=changes)))
+    assert (summary.games[0].trend, summary.cost.command) == (trend, "")
+
+
+@pytest.mark.parametrize(
+    ("cause", "hours_ago", "trend"),
+    [("no_gains", 0, "unclear"), ("no_gains", 8, "gaining"), ("proof_failed", 0, "gaining")],
+)
+def test_a_gain_is_a_trend_unless_the_renter_has_since_given_up_on_gains(gaining, cause, hours_ago, trend):
+    ledger = gaining.ledger.with_end(RentalEndCause(cause), "a reason", gaining.status.at - hours_ago * HOUR_S)
+    summary = build_summary(replace(gaining, ledger=ledger))
+    assert (summary.games[0].trend, summary.cost.command) == (trend, "")
+
+
+def test_a_duration_is_a_period_without_any_budget(gaining):
+    assert build_summary(replace(gaining, ledger=None), "3h").period_text == "Last 3 hours"

@@ -16,7 +16,7 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.providers.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, RunpodProvider
+from p2p.rental.providers.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, PAGES_MAX, RENT, RunpodProvider
 from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
 GPU = "NVIDIA GeForce RTX 4090"
@@ -196,3 +196,33 @@ def test_there_is_an_offer_for_each_data_center_with_enough_gpus():
     assert offers(gpus=2, dollars_per_hour_max=2.0) == [(secure, 1.41, f"EU-RO-1 {GPU}")]
     assert offers(dollars_per_hour_max=0.5) == [community]
     assert offers(spot=True) == []
+
+
+@pytest.mark.parametrize(("cores_min", "cores"), [(0, 8), (12, 12)])
+def test_a_search_for_any_gpu_lists_all_that_have_a_price(cores_min, cores):
+    gpu = {"id": GPU, "availability": "LOW", "price": {"secure": 0.4, "community": 0}}
+    response = (OFFERS, 200, {"gpus": [gpu, gpu | {"name": "RTX 4090"}]})
+    provider, calls = runpod(response, response)
+    assert asyncio.run(provider.search_offers(OfferSearchCriteria(gpus=0))) == ()
+    offers = asyncio.run(provider.search_offers(OfferSearchCriteria(gpus=2, cores_min=cores_min)))
+    assert [(offer.gpu, offer.cores) for offer in offers] == [(GPU, cores), ("RTX 4090", cores)]
+    assert calls.body()["count"] == "2"
+
+
+def test_a_last_page_may_have_other_fields_and_incomplete_machines():
+    ports = [{"private": 1, "public": 2}, {"private": 3, "ip": "198.51.100.7"}]
+    pod = POD | {"startedAt": None, "runtime": {"ports": ports}}
+    [machine] = listed((MACHINES, 200, {"pods": [pod], "total": 1, "hasMore": False}))
+    assert (machine.name, machine.started_at, machine.addresses) == ("rr-1", 1795168800, {})
+
+
+def test_a_list_without_an_end_is_an_error():
+    with pytest.raises(ProviderError, match="too many pages"):
+        listed(*[(MACHINES, 200, {"pods": [], "pagination": {"nextCursor": "again"}})] * PAGES_MAX)
+
+
+def test_a_server_error_is_quoted_and_never_proves_that_no_machine_was_made():
+    provider, _ = runpod((RENT, 500, {"title": "Failed", "errors": ["unknown field"]}))
+    with pytest.raises(ProviderError, match="500: unknown field; Failed") as caught:
+        asyncio.run(provider.rent(OFFER, ORDER))
+    assert caught.type is ProviderError

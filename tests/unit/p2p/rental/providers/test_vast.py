@@ -11,12 +11,24 @@ from managers.rental.provider import (
     MachineOffer,
     MachineStatus,
     OfferGoneError,
+    OfferHardware,
     OfferRefusedError,
     OfferSearchCriteria,
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.providers.vast import DESTROY, MACHINES, OFFERS, RENT, VastProvider
+from managers.rental.traffic_costs import TrafficPrice
+from p2p.rental.launch_spec import CUDA_MIN
+from p2p.rental.providers.vast import (
+    DESTROY,
+    DESTROY_BATCH,
+    DESTROY_MANY,
+    MACHINES,
+    OFFERS,
+    RENT,
+    UNKNOWN_DOLLARS_PER_GB,
+    VastProvider,
+)
 from tests.unit.p2p.rental.providers.scripted_calls import ScriptedCalls
 
 OFFER = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=False, dollars_per_hour=0.4, host="31")
@@ -234,3 +246,80 @@ def test_a_refusal_that_quotes_a_join_token_is_masked():
     calls = ScriptedCalls((OFFERS, 400, {"msg": "invalid env: rr1.abcdefghijklmnopqrstuvwxyz"}))
     with pytest.raises(ProviderError, match=r"invalid env: rr1\.\*\*\*$"):
         asyncio.run(VastProvider(calls).search_offers(OfferSearchCriteria()))
+
+
+def test_a_search_sends_the_hardware_requirements_and_reads_offers_in_our_units():
+    row = {
+        "id": 1,
+        "machine_id": 2,
+        "num_gpus": 2,
+        "dph_total": 0.5,
+        "gpu_name": "RTX 4090",
+        "cpu_cores_effective": 8,
+        "compute_cap": 890,
+        "gpu_ram": 24_000,
+        "cpu_ram": 32_000,
+        "inet_down_cost": -1,
+        "inet_up_cost": 0.005,
+    }
+    unsuitable = [row | changes for changes in ({"dph_total": 1.5}, {"compute_cap": 610}, {"gpu_ram": 6000})]
+    calls = ScriptedCalls((OFFERS, 200, {"offers": [row, *unsuitable]}))
+    [offer] = asyncio.run(VastProvider(calls).search_offers(OfferSearchCriteria(gpus=2, cores_min=8)))
+    minimums = {
+        "cpu_ram": 16_000,
+        "cuda_max_good": CUDA_MIN,
+        "compute_cap": 750,
+        "gpu_ram": 7500,
+        "cpu_cores_effective": 8,
+    }
+    assert {name: calls.body()[name]["gte"] for name in minimums} == minimums
+    assert (offer.gpu, offer.hardware) == (
+        "RTX 4090",
+        OfferHardware(compute_capability=8.9, gpu_memory_gb=24, memory_gb=32),
+    )
+    assert offer.traffic_price == TrafficPrice(download=UNKNOWN_DOLLARS_PER_GB, upload=0.005)
+
+
+def test_a_refused_batch_is_reported_after_the_others_are_destroyed():
+    calls = ScriptedCalls((DESTROY_MANY, 500, {"error": "busy"}), (DESTROY_MANY, 200, {"success": True}))
+    with pytest.raises(ProviderError, match="busy"):
+        asyncio.run(VastProvider(calls).destroy_many([str(number) for number in range(DESTROY_BATCH + 1)]))
+    assert calls.body() == {"instance_ids": [DESTROY_BATCH]}
+
+
+def test_a_machine_that_is_destroyed_between_two_pages_does_not_spoil_the_list():
+    machines, _ = listed(page(RUNNING, token="next", total=2), page(total=1))
+    assert len(machines) == 1
+
+
+@pytest.mark.parametrize(
+    ("changes", "field", "value"),
+    [
+        ({"public_ipaddr": None}, "addresses", {}),
+        ({"ports": {"53/udp": [{"HostPort": 1}]}}, "addresses", {}),
+        ({}, "status_message", "running"),
+        ({"status_msg": "ready"}, "status_message", "ready"),
+        ({"inet_down_cost": 0.1, "inet_up_cost": 0.2}, "traffic_price", TrafficPrice(download=0.1, upload=0.2)),
+        ({"status_msg": "OCI runtime create failed"}, "status", "running"),
+        ({"cur_state": "stopped", "intended_status": "stopped"}, "status", "running"),
+        ({"cur_state": "stopped", "intended_status": "stopped", "next_state": None}, "status", "stopped"),
+    ],
+)
+def test_optional_and_outdated_fields_of_a_machine_are_read_with_care(changes, field, value):
+    [machine], _ = listed(page(RUNNING | changes))
+    assert getattr(machine, field) == value
+
+
+@pytest.mark.parametrize("text", ["unknown field", "invalid_args"])
+def test_a_server_error_never_proves_that_no_machine_was_made(text):
+    with pytest.raises(ProviderError) as caught:
+        rent((RENT, 500, {"error": text}))
+    assert caught.type is ProviderError
+
+
+@pytest.mark.parametrize(
+    ("content", "message"), [(b"<html>", "not valid JSON"), ([], "format: the whole"), ({}, "format: instances")]
+)
+def test_an_unreadable_list_says_what_is_wrong_with_it(content, message):
+    with pytest.raises(ProviderError, match=message):
+        listed(content)
