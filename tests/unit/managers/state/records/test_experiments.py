@@ -76,3 +76,11 @@ def test_only_an_existing_variant_can_be_adopted(cluster, number, variant, is_ad
     assert (
         cluster.submit(commands.AdoptVariant(experiment=number, variant=variant, change=change)).accepted is is_adopted
     )
+
+
+def test_the_end_of_an_experiment_cancels_only_its_own_trials(cluster):
+    cluster.do(START)
+    jobs = [cluster.enqueue(TrialTask(**dict(DESIGN), experiment=number, number=0)) for number in (1, 2)]
+    jobs.append(cluster.start_selfplay())
+    cluster.do(end(1))
+    assert [cluster.job(job).status for job in jobs] == ["cancelled", "queued", "running"]
