@@ -15,17 +15,20 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from managers.runtime import cancellation as patience
 from p2p.api import leader_forwarder
-from p2p.api.auth_middleware import PRINCIPAL
+from p2p.api.auth_middleware import GRANT, PEER, PRINCIPAL
 from p2p.api.leader_forwarder import FORWARDED_BY, LeaderForwarder, add_leader_forwarding
 from p2p.api.port_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.api.server import build_node_app
-from p2p.auth.token_credentials import Credentials, SecretToken
+from p2p.auth.principals import Principal
+from p2p.auth.token_credentials import AccessGrant, Credentials, SecretToken
 from p2p.transport.client.unix_socket import request_json
+from p2p.transport.request_source import ConnectionLocality
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.socket_path import make_socket_path, write_socket_record
+from tests.support.nodes.direct_calls import FakeRequest, in_virtual_time
 from tests.support.nodes.guarded_node import bearer_header
 
 ADMIN = "admin-token-of-a-test"
@@ -311,3 +314,68 @@ def test_all_orders_but_those_about_one_node_are_handed_on():
         "/admin/daemons/{name}/{action}",
     ]
     assert not any(it.forwarded for it in ROUTES if not it.pattern.startswith("/admin/"))
+
+
+class TokenlessNode:
+    """A forwarder without sockets. Its leader responds with `status` and the token that it got."""
+
+    name = "here"
+    write_problem = cluster_write_problem = ""
+    is_leader = False
+    status = 200
+
+    def __init__(self, monkeypatch):
+        monkeypatch.setattr(leader_forwarder, "HttpClient", lambda _tls: self)
+        self.consensus = self
+        self.leader = SimpleNamespace(node="peer", addresses=["127.0.0.1:8770"])
+        self.suspected = []
+        self.on_leader_unresponsive = self.suspected.append
+
+    async def accepts_admin_token(self, token):
+        return token is not None
+
+    async def request(self, *_, headers, **_limits):
+        return self.status, "text/plain", headers.get("Authorization", "").encode()
+
+    async def mark_as_error(self, _content):
+        return b"an error"
+
+    async def handle(self, locality=ConnectionLocality.LOOPBACK, cookies=(), grant=None):
+        request = FakeRequest("POST", "/admin/halt", cookies=cookies)
+        request.update({PEER: SimpleNamespace(kind=locality), GRANT: grant})
+        forwarder = leader_forwarder.LeaderForwarder(self, self, cluster=self)
+        return await forwarder.wrap_handler(None, leader_forwarder.ForwardedBodyRewriters(error=self.mark_as_error))(
+            request
+        )
+
+
+@in_virtual_time
+async def test_a_sessions_token_goes_to_the_leader_and_only_errors_are_rewritten_as_errors(monkeypatch):
+    node = TokenlessNode(monkeypatch)
+    grant = AccessGrant(Principal.ADMIN, token=SecretToken("the-token-of-a-session", "a test"))
+    assert (await node.handle(grant=grant)).body == b"Bearer the-token-of-a-session"
+    node.status = 409
+    assert (await node.handle()).body == b"an error"
+    await asyncio.sleep(2 * leader_forwarder.SUSPECT_LEADER_S)
+    assert node.suspected == []
+
+
+@pytest.mark.parametrize(
+    ("changes", "caller", "code"),
+    [
+        ({"is_leader": True}, {}, "no_credential"),
+        ({"name": "peer"}, {}, "no_leader"),
+        ({"leader": SimpleNamespace(node="peer", addresses=[])}, {}, "no_leader"),
+        ({}, {"locality": ConnectionLocality.OUTSIDE}, "not_leader"),
+        ({}, {"cookies": {"session": "a"}}, "not_leader"),
+        ({}, {}, "busy"),
+    ],
+)
+@in_virtual_time
+async def test_a_request_that_cannot_go_to_the_leader_gets_the_first_reason(monkeypatch, changes, caller, code):
+    monkeypatch.setattr(leader_forwarder, "CONCURRENT_MAX", 0)
+    node = TokenlessNode(monkeypatch)
+    vars(node).update(changes)
+    with pytest.raises(RequestError) as refusal:
+        await node.handle(**caller)
+    assert refusal.value.code == code

@@ -29,7 +29,7 @@ def test_a_request_body_is_required_unless_an_empty_one_is_valid():
     assert not paths["/admin/halt"]["post"]["requestBody"]["required"]
 
 
-class Question(BaseModel):
+class Message(BaseModel):
     text: str
 
 
@@ -39,7 +39,7 @@ class Receipt(BaseModel):
 
 def test_an_operation_lists_its_parameters_body_responses_and_security():
     queries = (QueryParam("limit", "how many", number=True),)
-    route = replace(get("/a/{id}", "", Question), body=Question, others=((200, Receipt),), queries=queries)
+    route = replace(get("/a/{id}", "", Message), body=Message, others=((200, Receipt),), queries=queries)
     document = build_openapi([route])
     operation = document["paths"]["/a/{id}"]["get"]
     assert [(parameter["in"], parameter["schema"]["type"]) for parameter in operation["parameters"]] == [
@@ -48,9 +48,9 @@ def test_an_operation_lists_its_parameters_body_responses_and_security():
     ]
     assert (operation["requestBody"]["required"], operation["security"]) == (True, [{"token": []}])
     assert operation["responses"]["200"]["content"]["application/json"]["schema"]["anyOf"] == [
-        {"$ref": f"#/components/schemas/{name}"} for name in ("Question", "Receipt")
+        {"$ref": f"#/components/schemas/{name}"} for name in ("Message", "Receipt")
     ]
-    assert set(document["components"]["schemas"]) == {"Question", "Receipt", "Error"}
+    assert set(document["components"]["schemas"]) == {"Message", "Receipt", "Error"}
 
 
 def test_routes_without_records_add_no_schemas_and_have_distinct_ids():

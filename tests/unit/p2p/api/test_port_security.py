@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.port_security import load_listener_security
+from p2p.api.port_security import list_allowed_hosts, load_listener_security
+from p2p.auth.token_credentials import ADMIN_VARIABLE
 from p2p.transport.server.cross_site import parse_host_header
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
@@ -40,3 +41,15 @@ def test_tls_that_cannot_be_read_is_a_wrong_setting(tmp_path: Path):
     files = {"tls_cert": tmp_path / "cert", "tls_key": tmp_path / "key"}
     with pytest.raises(ConfigError, match="tls_cert"):
         load_listener_security(NodeSettings.model_validate(files), {})
+
+
+def test_a_public_url_needs_an_admin_token_and_its_host_is_accepted(tmp_path):
+    settings = NodeSettings(data_dir=tmp_path, public_url="https://rift.test")
+    with pytest.raises(ConfigError, match="everyone needs a token"):
+        load_listener_security(settings, {})
+    assert "rift.test" in load_listener_security(settings, {ADMIN_VARIABLE: "an-admin-token-of-a-test"}).allowed_hosts
+
+
+def test_only_the_nodes_own_qualified_name_is_taken_from_its_peers():
+    hosts = list_allowed_hosts(NodeSettings(node_id="own-node", peers=("own-node.test:8770", "other-node.test:8770")))
+    assert hosts & {"own-node.test", "other-node.test"} == {"own-node.test"}

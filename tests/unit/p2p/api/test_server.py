@@ -1,6 +1,7 @@
 """Where a loop listens, and how it is found and asked."""
 
 import asyncio
+import errno
 import http.client
 import os
 import shutil
@@ -9,12 +10,14 @@ import ssl
 import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from p2p.api import server as api_server
 from p2p.api.server import serve_on_listeners
 from p2p.transport import socket_path
 from p2p.transport.client.errors import NodeNotRunningError
@@ -33,9 +36,11 @@ from p2p.transport.socket_path import (
 )
 from p2p.transport.tls.contexts import create_server_context
 from ringrift_core.config.node_section import NodeSettings
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import InvariantError, StorageError
+from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 from tests.support.system.certificates import write_certificate
+from tests.support.system.ports import free_ports
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -295,3 +300,54 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
             assert await asyncio.to_thread(get, found.port, "/health") == 400
 
     asyncio.run(run())
+
+
+def test_a_handler_without_a_route_is_a_bug():
+    with pytest.raises(InvariantError, match="GET /typo"):
+        api_server.build_route_defs({"GET /typo": None})
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (OSError(errno.EADDRINUSE, "while binding"), os.strerror(errno.EADDRINUSE)),
+        (OSError(-2, "unknown name"), "unknown name"),
+        (OSError("path too long"), "path too long"),
+        (OSError(), "it is already in use"),
+    ],
+)
+def test_a_bind_error_has_a_short_reason(error, reason):
+    assert api_server.describe_bind_error(error) == reason
+
+
+@pytest.mark.usefixtures("runtime")
+@in_virtual_time
+async def test_only_the_main_port_takes_voters_and_relayed_connections(tmp_path, monkeypatch):
+    ports = {}
+    closed = []
+
+    def acceptor(_runner, listener, *arguments):
+        *_, accept_voter, count_members = arguments
+        port = listener.getsockname()[1]
+        ports[port] = accept_voter, count_members()
+        return nullcontext(SimpleNamespace(take_relayed=port))
+
+    async def close_streams():
+        closed.append("streams")
+
+    monkeypatch.setattr(api_server, "ConnectionAcceptor", acceptor)
+    main, health = free_ports(2)
+    deps = replace(
+        build_server_parts(FakeFacade()),
+        accept_voter="voters",
+        members=lambda: 7,
+        relays=SimpleNamespace(),
+        streams=SimpleNamespace(close=close_streams),
+    )
+    settings = NodeSettings(data_dir=tmp_path, host="127.0.0.1", port=main, health_port=health, metrics_port=0)
+    messages = []
+    async with api_server.serve_on_listeners(deps, settings, messages.append) as endpoints:
+        assert endpoints.conditions == ()
+    assert ports == {main: ("voters", 7), health: (None, 0)}
+    assert (deps.relays.serve, closed) == (main, ["streams"])
+    assert f"http://127.0.0.1:{health}/health" in messages[-1]

@@ -26,7 +26,7 @@ WRITER = 'printf x >> "$2/backup.json"'
 class Node:
     """BackupScheduler with a fake clock, and a shell script for its child."""
 
-    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch, hours: float = 1) -> None:
         self.now, self.cluster, self.monkeypatch = time.time(), StateBuilder(), monkeypatch
         self.target, self.head = root / "drive", root / "drive" / "backup.json"
         self.target.mkdir()
@@ -37,8 +37,8 @@ class Node:
 
         role = ExclusiveRole(EXTERNAL_SYNC_LEADER, "a", 1, self.cluster, write, lambda: self.cluster.now)
         self.conditions = ConditionRegistry(lambda: self.now)
-        duties = DutyRegistry(self.conditions, lambda: self.now)
-        self.sync = BackupScheduler(root, self.target, 1, role, lambda: self.now, duties)
+        self.duties = DutyRegistry(self.conditions, lambda: self.now)
+        self.sync = BackupScheduler(root, self.target, hours, role, lambda: self.now, self.duties)
         self.conditions.add_source(lambda: self.sync.missing_drive_conditions("a"))
 
     def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
@@ -182,3 +182,21 @@ async def test_a_slow_copy_keeps_its_role_and_is_killed_only_after_its_progress_
     assert len(set(filter(None, holders))) > 1, "the lease is renewed"
     assert node.sync.service.progress_s > external_sync.POLL_S
     assert len(asyncio.all_tasks()) == 1
+
+
+def test_the_deadline_grows_only_while_a_known_drive_is_disconnected(tmp_path, monkeypatch):
+    node = Node(tmp_path, monkeypatch, hours=6)
+    node.head.touch()
+    node.poll()
+    (duty,) = node.duties.statuses
+    assert (duty.deadline_s, duty.last_success_at) == (7 * HOUR_S + 60, node.head.stat().st_mtime)
+    node.target.rename(tmp_path / "unplugged")
+    node.poll()
+    assert node.duties.statuses[0].deadline_s == 29 * HOUR_S + 60
+
+
+def test_an_old_backup_is_renewed_at_the_start_and_does_not_hide_a_failure(node):
+    node.head.touch()
+    node.now += HOUR_S / 2
+    os.utime(node.head, (node.now - HOUR_S, node.now - HOUR_S))
+    assert node.poll("exit 1") == node.poll() == {"Failing"}

@@ -17,6 +17,7 @@ from p2p.backup.contents import DataFile
 from p2p.backup.restore import build_new_cluster_state, restore
 from p2p.backup.verify import read_verified_contents, verify_backup
 from p2p.backup.writer import MissingChampionError, write_backup
+from ringrift_core import storage
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.selfplay.shard_merge import merge_folder
@@ -289,3 +290,69 @@ def test_a_result_that_cannot_be_parsed_is_damaged(tmp_path, kind):
     path = tmp_path / "0123456789abcdef.json"
     path.write_text("{")
     assert path.name in DataFile(kind, path, path.name).find_damage()
+
+
+def test_the_next_backup_repairs_a_rotten_champion_and_a_truncated_shard(source):
+    source.back_up()
+    NodeFolder(source.target).net(NET).write_bytes(b"rot")
+    (source.copy_holders / f"{source.stems[0]}.npz").write_bytes(b"s")
+    assert source.back_up().copied == 2
+    verification = verify_backup(source.target)
+    assert (verification.problems, verification.games) == ((), 6)
+
+
+def test_a_champion_that_only_the_backup_has_counts_without_an_inventory(source):
+    source.back_up()
+    (source.target / "inventory.json").unlink()
+    source.folder.net(NET).unlink()
+    assert source.back_up().missing == ()
+
+
+def test_an_interrupted_update_or_a_backup_from_before_the_records_is_not_damaged(source):
+    source.back_up()
+    inventory = writer.read_inventory(source.target).model_copy(
+        update={"at": 1.0, "state_sha256": "", "has_records": False}
+    )
+    (source.target / "inventory.json").write_text(inventory.model_dump_json())
+    (source.target / "records.json").unlink()
+    assert verify_backup(source.target).problems == ()
+
+
+def test_copies_are_flushed_before_the_state_that_refers_to_them(source, tmp_path, monkeypatch):
+    flushed = []
+    monkeypatch.setattr(
+        storage, "fsync_folder", lambda path: flushed.append((path, (source.target / "state.json").exists()))
+    )
+    source.back_up()
+    assert (source.copy_holders, False) in flushed
+    assert flushed[-1] == (source.target, True)
+
+    folder = NodeFolder(tmp_path / "new")
+    monkeypatch.setattr(restoring, "fsync_folder", lambda path: flushed.append((path, folder.log.exists())))
+    restore(source.target, folder)
+    assert (folder.fetched_shards(GAME), False) in flushed
+    assert flushed[-1] == (folder.root, True)
+
+
+def test_a_drive_that_disappears_is_not_recreated_on_the_local_disk(source):
+    removed = []
+
+    def unplug():
+        if not removed:
+            removed.append(source.target.rename(source.target.with_name("unplugged")))
+
+    with pytest.raises(StorageError, match="unmounted or removed"):
+        source.back_up(progress=unplug)
+    assert not source.target.exists()
+    assert (removed[0] / "records.json").exists()
+
+
+def test_a_backup_remembers_its_drive(source, monkeypatch):
+    monkeypatch.setattr(os.path, "ismount", source.target.__eq__)
+    source.back_up(games_bytes=0)
+    assert str(source.target) in source.folder.backup_drives.read_text()
+
+
+def test_a_folder_without_a_header_is_not_a_backup(tmp_path):
+    with pytest.raises(RingriftError, match="does not contain a backup"):
+        verify_backup(tmp_path)

@@ -5,6 +5,7 @@ import hashlib
 import json
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -17,19 +18,29 @@ from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duties import DutyRegistry
 from managers.serving.move_workers import ChampionCheckpoint
 from managers.serving.play_process import WorkerHttpResponse
+from managers.state.ports import BusyError
 from p2p.auth.token_credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings
-from p2p.serve import champion_cache, champion_sources
+from p2p.serve import champion_cache, champion_sources, champion_updater
 from p2p.serve.champion_cache import ChampionCache
-from p2p.serve.champion_sources import ChampionUpstream, FolderChampionSource, NodeChampionSource
+from p2p.serve.champion_sources import (
+    ChampionListing,
+    ChampionUpdateError,
+    ChampionUpstream,
+    FolderChampionSource,
+    NodeChampionSource,
+)
 from p2p.serve.champion_updater import DEADLINE_S, ChampionUpdater
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.play.schemas import PlayerRating
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
+from ringrift_core.serving.ratings_file import read_ratings
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.nodes.direct_calls import in_virtual_time, now
 from tests.support.nodes.games_node import games_node
 from tests.support.system.ports import free_ports
 
@@ -282,3 +293,109 @@ def test_a_failing_cache_is_reported_and_repaired(tmp_path: Path, monkeypatch: p
     asyncio.run(restarted.champions.restore())
     assert restarted.conditions.refresh()[0].reason == "Unreadable"
     assert (asyncio.run(restarted.poll()), copy.read_bytes(), restarted.conditions.refresh()) == (b"good", b"good", ())
+
+
+class MemorySource:
+    """Lists one net, or raises `error`, and counts its calls."""
+
+    def __init__(self, name="node", net=b"good", error=None, *, is_stale=False):
+        self.name = name
+        self.net = net
+        self.error = error
+        self.is_stale = is_stale
+        self.rating = PlayerRating()
+        self.polls = 0
+        self.downloads = 0
+
+    async def list_champions(self):
+        self.polls += 1
+        if self.error is not None:
+            raise self.error
+        sha256 = hashlib.sha256(self.net).hexdigest()
+        return ChampionListing(None, {GAME: sha256}, {sha256: self.rating}, self.is_stale)
+
+    async def fetch(self, game, sha256):
+        self.downloads += 1
+        return ChampionCheckpoint(game, sha256, self.net)
+
+
+@in_virtual_time
+async def test_a_failed_source_is_tried_last_and_the_most_specific_remedy_is_shown(tmp_path, caplog):
+    first = MemorySource("first", error=ChampionUpdateError("it is down"))
+    second = MemorySource("second", error=ChampionUpdateError("it refused", "Set the token."))
+    updater = ChampionUpdater(
+        [first, second], ChampionCache(tmp_path, FakeWorkers()), DutyRegistry(ConditionRegistry(now), now)
+    )
+    await updater.refresh()
+    second.error = None
+    await updater.refresh()
+    await updater.refresh()
+    assert (first.polls, second.polls, second.downloads) == (2, 3, 1)
+    warnings = [record.message for record in caplog.records if record.levelname == "WARNING"]
+    assert warnings == [
+        "cannot follow second: it refused; first: it is down. Set the token.",
+        "the champions are up to date again",
+    ]
+
+
+@in_virtual_time
+async def test_a_stale_source_supplies_a_first_champion_and_its_latest_rating_is_saved(tmp_path):
+    source = MemorySource(is_stale=True)
+    server = Server(source, tmp_path)
+    for rating in (
+        PlayerRating(),
+        PlayerRating(old_scale_elo=1200),
+        *(PlayerRating(vs_bundled=bundled_result(wins)) for wins in (40, 60)),
+    ):
+        source.rating = rating
+        assert await server.poll() == b"good"
+        assert list(read_ratings(tmp_path).values()) == [rating]
+    source.net = b"older"
+    await server.poll()
+    assert len(server.champions.ratings) == 1
+
+
+@in_virtual_time
+async def test_a_refused_net_and_a_failed_save_are_retried_after_a_pause(tmp_path, monkeypatch):
+    for module in (champion_updater, champion_cache):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=now))
+    cache = tmp_path / "cache"
+    cache.touch()
+    source = MemorySource(net=b"bad")
+    server = Server(source, cache)
+    for downloads in (1, 1, 2):
+        await server.poll()
+        assert source.downloads == downloads
+        await asyncio.sleep(0.6 * champion_updater.RETRY_S)
+    source.net = b"good"
+    await server.poll()
+    cache.unlink()
+    for is_saved in (False, True):
+        await server.poll()
+        assert cache.exists() == is_saved
+        await asyncio.sleep(champion_cache.SAVE_RETRY_S)
+
+
+@in_virtual_time
+async def test_a_cached_net_is_not_written_again_even_after_a_restart(tmp_path, monkeypatch):
+    flushed = []
+    monkeypatch.setattr(champion_cache, "fsync_folder", flushed.append)
+    await Server(MemorySource(), tmp_path).poll()
+    assert len(flushed) == 2, "the ratings and the net"
+    restarted = Server(MemorySource(), tmp_path)
+    await restarted.champions.restore()
+    await restarted.poll()
+    assert len(flushed) <= 3
+
+
+@in_virtual_time
+async def test_an_unreadable_file_and_busy_workers_have_their_own_remedies(tmp_path, monkeypatch):
+    async def refuse(*_):
+        raise BusyError("too many requests")
+
+    monkeypatch.setattr(FakeWorkers, "load_champion", refuse)
+    (tmp_path / f"canonical_{GAME}.pth").mkdir()
+    for source, remedy in [(FolderChampionSource(tmp_path), "Replace the file"), (MemorySource(), "Check the load")]:
+        server = Server(source, tmp_path / "cache")
+        await server.poll()
+        assert remedy in server.updater.problem

@@ -14,11 +14,13 @@ from managers.runtime.clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandEnvelope, CommandPayload, HaltAll, Join, RemoveMember, encode
 from managers.state.state_machine import StateMachine
-from p2p.api.peer.consensus import watch_and_propose_handlers
+from p2p.api.peer.consensus import WAIT_MAX_S, watch_and_propose_handlers
 from p2p.consensus.nonvoter.codec import COMPRESSED, SNAPSHOT, decode_response
 from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTiming
-from p2p.consensus.nonvoter.watch_feed import WatchFeed
+from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchRequest
 from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 from tests.support.system.waiting import DEADLINE_S
 
@@ -149,3 +151,39 @@ def test_a_compressed_response_that_is_damaged_nested_or_too_large_is_refused():
     for content in (b"junk", sound[:-2], zlib.compress(nested), zlib.compress(large)):
         with pytest.raises(ValueError, match="invalid response"):
             decode_response(msgpack.packb([COMPRESSED, content]))
+
+
+class IdleVoter:
+    """Its state stays at version 3."""
+
+    is_voter = True
+
+    def __init__(self):
+        self.copy_holders = set()
+        self.watches = []
+        node = SimpleNamespace(local=SimpleNamespace(consensus=self))
+        self.client = DirectClient(watch_and_propose_handlers(node, self, self, float))
+
+    async def answer(self, watch):
+        self.watches.append(watch)
+        return b"{}"
+
+    async def changed(self, _version, _wait_s):
+        return 3
+
+
+@in_virtual_time
+async def test_a_watch_is_limited_in_time_and_registers_a_node_with_a_copy():
+    voter = IdleVoter()
+    await voter.client.json("GET /cluster/watch?since=2&wait=9999&copied=2", sender="n1")
+    await voter.client.json("GET /cluster/watch?dump=3&offset=70", sender="n2")
+    assert voter.watches == [WatchRequest(2, WAIT_MAX_S, None), WatchRequest(0, 0, (3, 70))]
+    assert voter.copy_holders == {"n1"}
+    for number in ("\u0663", "9" * 19, "9" * 5000):
+        await voter.client.error(f"GET /cluster/watch?since={number}")
+
+
+@in_virtual_time
+async def test_a_voter_that_is_behind_the_sender_does_not_check_its_command():
+    command = StateBuilder().command(RemoveMember(node="n1"), "n1/1/X", 1).model_dump(mode="json")
+    assert "is behind" in await IdleVoter().client.error("POST /cluster/propose?version=4", command, 503, sender="n1")

@@ -10,9 +10,10 @@ from managers.cluster.hardware_reports import OWN_VERSIONS, MachineCondition, Ma
 from managers.cluster.heartbeat_table import NodeReport, NodesSnapshot
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
-from p2p.api.public.nodes import NodeRowCache, mark_caller_row
+from p2p.api.public.nodes import NodeRowCache, NodesQuery, build_nodes_page, mark_caller_row
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, single_node
+from tests.support.builders.statuses import node_row
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
@@ -154,3 +155,9 @@ def test_the_leader_asks_nobody():
     run_with_client(build_server_parts(door), use)
     assert door.asked == []
     assert json.dumps(door.peer_responses) == "{}"
+
+
+@pytest.mark.parametrize(("second", "total"), [(20, 30), (None, None)])
+def test_the_expected_rate_is_summed_only_if_it_is_known_for_every_node(second, total):
+    rows = [node_row("a", expected_per_h=10), node_row("b", expected_per_h=second)]
+    assert build_nodes_page(rows, NodesQuery()).expected_per_h == total

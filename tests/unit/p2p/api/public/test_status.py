@@ -7,14 +7,20 @@ import pytest
 from aiohttp import web
 
 from managers.deciders.scheduling.training_groups import undersized_group_conditions
+from managers.rental.ledger import Ledger
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
+from managers.state.commands import HaltAll
 from p2p.api.public import status as advice_api
-from p2p.api.public.status import advice_handlers, merge_advice
+from p2p.api.public.status import advice_handlers, merge_advice, status_handlers
+from p2p.api.request_metrics import RequestMetrics
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import raw_json_response
+from tests.support.builders.champion_ratings import build_status
+from tests.support.builders.cluster_state import GAME, A
 from tests.support.builders.statuses import game_status, status
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.deciders.scheduling.test_child_jobs import SharedRun
 
@@ -99,3 +105,40 @@ def test_missing_helpers_are_reported_once_even_if_the_leader_is_too_old_to_know
     for from_leader in (build_advice(status()), own):
         (line,) = merge_advice(from_leader, own, "gpu-2").advice
         assert "upgrade finalize" in line.why
+
+
+class RefreshingNode(FakeLeader):
+    """Its status is out of date until a handler refreshes it."""
+
+    async def refresh_if_stale(self):
+        self.status = build_status(self.loop)
+        self.content = self.status.model_dump_json().encode()
+
+    async def list_no_rows(self):
+        return ()
+
+
+@pytest.mark.parametrize("path", ["/status", "/advice"])
+@in_virtual_time
+async def test_a_change_shows_in_the_next_response(tmp_path, path):
+    node = RefreshingNode(tmp_path)
+    client = DirectClient(
+        status_handlers(node, None) | advice_handlers(node, lambda handler: handler, node.list_no_rows)
+    )
+    await client.json(f"GET {path}")
+    node.loop.do(HaltAll(by="admin", reason="a power cut"))
+    assert "a power cut" in (await client.send(f"GET {path}")).text
+
+
+@in_virtual_time
+async def test_metrics_use_a_stored_baseline_and_show_spending_only_to_users(tmp_path):
+    node = RefreshingNode(tmp_path)
+    node.loop.add_champion(A)
+    node.baseline_elo = lambda _game: 1234
+    ledger = Ledger(cluster="abcdef12", node="here", past_dollars=3, plan={"budget_dollars": 10})
+    client = DirectClient(status_handlers(node, RequestMetrics({}), lambda: ledger))
+    text = (await client.send("GET /metrics")).text
+    assert f'baseline_elo{{model_id="{GAME}"}} 1234.0' in text
+    assert 'decisions_total{outcome="undecided"} 0.0' in text
+    assert "rental_spent_dollars 3.0" in text
+    assert "dollars" not in (await client.send("GET /metrics", sender="guest")).text
