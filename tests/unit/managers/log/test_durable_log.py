@@ -7,10 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from managers.log import log_format
 from managers.log.disk import DiskFolder, FolderInUseError
 from managers.log.durable_log import FILES_MAX, DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, FRAME_MAGIC, RECORD_BYTES_MAX
+from managers.log.log_recovery import read_log_folder
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.storage import TEMP_PREFIX
 
 
 def opened(folder: Path) -> DurableLog:
@@ -388,3 +391,124 @@ def test_records_may_be_appended_between_the_steps_of_a_compaction(tmp_path):
     found = DurableLog(DiskFolder(tmp_path)).recover()
     assert (found.snapshot, found.records) == (b"state 1", tuple(b"%d" % i for i in range(step + 1)))
     assert step >= 1
+
+
+def test_a_full_log_takes_records_again_after_a_snapshot(tmp_path, monkeypatch):
+    monkeypatch.setattr(log_format, "LOG_BYTES_MAX", 1000)
+    log = opened(tmp_path)
+    log.append([b"x" * 600])
+    with pytest.raises(StorageError, match="the log is full"):
+        log.append([b"x" * 600])
+    log.compact(b"state")
+    assert log.append([b"x" * 600]) == 2
+    log.close()
+
+
+def test_a_log_that_was_never_opened_writes_nothing(tmp_path):
+    log = DurableLog(DiskFolder(tmp_path))
+    with pytest.raises(StorageError, match="is not open"):
+        log.append([b"x"])
+    with pytest.raises(StorageError, match="is not open"):
+        log.bump_required_schema(2)
+    assert (log.last, list(tmp_path.iterdir())) == (0, [])
+
+
+def test_only_what_follows_the_snapshot_makes_the_next_one_due(tmp_path):
+    filled(tmp_path)
+    log = opened(tmp_path)  # two records of one byte follow the snapshot
+    assert [log.wants_compaction(*limits) for limits in [(3, 3), (2, 3), (3, 2)]] == [False, True, True]
+    log.append([b"x" * 500])
+    log.compact(b"state")
+    log.append([b"x"])
+    assert not log.wants_compaction(2, 500)
+    log.close()
+
+
+def test_a_damaged_snapshot_calls_for_one_new_snapshot_only(tmp_path):
+    filled(tmp_path)
+    only(tmp_path, "snapshot-*4").write_bytes(b"noise")
+    log = opened(tmp_path)
+    assert log.wants_compaction(100, 1000)
+    log.compact(b"state")
+    log.append([b"x"])
+    assert not log.wants_compaction(100, 1000)
+    log.close()
+
+
+def test_half_written_files_are_deleted_at_the_start(tmp_path):
+    leftover = tmp_path / f"{TEMP_PREFIX}snapshot"
+    leftover.touch()
+    opened(tmp_path).close()
+    assert not leftover.exists()
+
+
+def test_a_closed_log_leaves_no_file_open(tmp_path, monkeypatch):
+    handles = set()
+    real_open = os.open
+
+    def remember(*arguments: object) -> int:
+        handles.add(handle := real_open(*arguments))
+        return handle
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", remember)
+        filled(tmp_path)
+    assert handles
+    for handle in handles:
+        with pytest.raises(OSError, match="Bad file descriptor"):
+            os.fstat(handle)
+
+
+def test_nothing_is_taken_after_a_failed_write_that_cannot_be_undone(tmp_path, monkeypatch):
+    def fail(*_: object) -> None:
+        raise OSError(errno.EIO, "broken")
+
+    log = opened(tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", fail)
+        patch.setattr(os, "ftruncate", fail)
+        with pytest.raises(StorageError, match="broken"):
+            log.append([b"x"])
+    with pytest.raises(StorageError, match="could not be undone"):
+        log.append([b"y"])
+    log.close()
+
+
+def test_a_disk_that_takes_a_few_bytes_at_a_time_loses_none(tmp_path, monkeypatch):
+    write = os.pwrite
+    monkeypatch.setattr(os, "pwrite", lambda handle, content, at: write(handle, content[:20], at))
+    filled(tmp_path)
+    found = read_log_folder(DiskFolder(tmp_path))
+    assert (found.snapshot, found.records) == (b"state 4", (b"5", b"6"))
+
+
+def test_damage_in_a_file_that_the_snapshot_covers_does_no_harm(tmp_path):
+    filled(tmp_path)
+    only(tmp_path, "log-*3").write_bytes(b"noise")
+    assert read_log_folder(DiskFolder(tmp_path)).records == (b"5", b"6")
+
+
+def test_snapshots_without_log_files_do_not_pass_for_a_new_folder(tmp_path):
+    filled(tmp_path)
+    for path in list(tmp_path.glob("log-*")):
+        path.unlink()
+    with pytest.raises(StorageError, match="no log file contains record 5"):
+        opened(tmp_path)
+
+
+def test_a_log_file_that_is_too_large_or_unreadable_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(log_format, "LOG_BYTES_MAX", 100)
+    path = tmp_path / f"log-{1:020d}"
+    path.write_bytes(bytes(101))
+    with pytest.raises(StorageError, match=f"{path.name}: larger than the maximum of 100 bytes"):
+        opened(tmp_path)
+    path.unlink()
+    path.mkdir()
+    with pytest.raises(StorageError, match=f"{path.name}: cannot be read"):
+        opened(tmp_path)
+
+
+def test_a_folder_that_cannot_be_made_is_explained(tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(StorageError, match="choose a folder that this user may write to"):
+        opened(tmp_path / "file" / "log")

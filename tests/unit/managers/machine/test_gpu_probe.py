@@ -208,3 +208,28 @@ def test_the_compute_mode_is_read():
     nvml = FakeNvml(*(FakeGpu(compute_mode=mode) for mode in modes), unreported)
     devices = GpuProbe(lambda: 0.0, nvml=nvml).look().devices
     assert [(gpu.exclusive, bool(gpu.trouble)) for gpu in devices] == [(True, False), (False, True), (False, False)]
+
+
+def test_a_library_that_lost_its_driver_is_started_anew_and_no_card_is_blamed(tmp_path):
+    clock, nvml = Clock(), FakeNvml(*cards(1))
+    nvml.cards[0].errors["nvmlDeviceGetHandleByIndex"] = pynvml.NVML_ERROR_UNINITIALIZED
+    probe = GpuProbe(clock, visible="0", nvml=nvml, wait_s=DEADLINE_S, root=tmp_path)
+    assert probe.look() == GpuSnapshot(trouble="NVML: Uninitialized")
+    nvml.cards[0].errors.clear()
+    clock.now += RETRY_S
+    assert (probe.look().usable, nvml.inits) == (1, 2)
+
+
+def test_a_list_of_visible_gpus_ends_at_a_name_that_is_repeated_ambiguous_or_unknown():
+    gpus = (Gpu(0, uuid="GPU-aa"), Gpu(1, uuid="GPU-ab"))
+    for name in ("1", "GPU-a", "GPU-c", "2"):
+        assert filter_visible_gpus(gpus, f"GPU-ab,{name},0") == gpus[1:], name
+    assert filter_visible_gpus(gpus[:1], "GP") == ()
+
+
+def test_slices_that_the_driver_does_not_list_are_numbered_after_those_that_it_does():
+    listed, first, second = (f"MIG-{letter * 36}" for letter in "abc")
+    gpu = Gpu(0, "H100", listed)
+    found = filter_visible_gpus((gpu,), f"{first},{second},{listed}")
+    assert found == (Gpu(1, uuid=first), Gpu(2, uuid=second), gpu)
+    assert filter_visible_gpus((), first) == ()

@@ -153,3 +153,13 @@ def test_a_clock_that_was_set_back_keeps_nobody_out_for_long(clock: Clock):
     breaker.restore([StoredCircuit("a", 3, "", 1e12), StoredCircuit("b", 3, "", 0.0)], wall=5000.0)
     assert [it.retry_in_s for it in breaker.status()] == [300.0, 0.0]
     assert breaker.circuit("b") is CircuitState.HALF_OPEN
+
+
+def test_every_half_open_period_has_all_its_test_calls_and_ends_with_one_failure(clock: Clock):
+    breaker = CircuitBreaker(failure_threshold=9, reset_timeout_seconds=10, half_open_calls=2, clock=clock)
+    breaker.restore([StoredCircuit("a", 1, "down", retry_at=50.0)], wall=60.0)
+    for _ in range(2):
+        assert [breaker.can_execute("a") for _ in range(3)] == [True, True, False]
+        breaker.record_failure("a")
+        assert breaker.circuit("a") == "open"
+        clock.now += 10
