@@ -110,6 +110,7 @@ class ScriptedPeer:
     manifest_fields: dict = field(default_factory=dict)
     requests: list = field(default_factory=list)  # routes and bodies
     ranges: list = field(default_factory=list)
+    range_limits: dict = field(default_factory=dict)  # of the latest range
     delay_s: float = 0.0
     chunk_delay_s: float = 0.0
     is_down: bool = False
@@ -181,8 +182,9 @@ class ScriptedCalls:
         return response
 
     @asynccontextmanager
-    async def fetch_range(self, node, path, first, stop, **_limits):
+    async def fetch_range(self, node, path, first, stop, **limits):
         peer = self._peers[node]
+        peer.range_limits = limits
         content = await peer.respond(f"GET {path}")
         peer.ranges.append((first, stop))
 

@@ -266,9 +266,9 @@ def test_records_that_an_engine_applies_while_it_stops_reach_the_next_one():
 
     async def main():
         async with ConsensusSwitch(Draining()) as switch:
-            await switch.switch_engine(Fake, nothing)
-            assert switch.engine.state == (b"last",)
-            assert await switch.changed(1, 2.5) == 1
+            await switch.switch_engine(Fake, lambda: switch.engine.propose(b"ready", 1))
+            assert switch.engine.state == (b"last", b"ready")
+            assert await switch.changed(2, 2.5) == 2
             assert asyncio.get_running_loop().time() == 2.5
         assert switch.leader_term is None
 

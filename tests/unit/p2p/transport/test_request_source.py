@@ -104,3 +104,8 @@ def test_programs_say_nothing_and_browsers_say_where_they_are():
         assert classify_page_origin([], [site], host, "http") is PageOriginKind.FOREIGN
     assert classify_page_origin(["http://localhost:8770"], ["cross-site"], host, "http") is PageOriginKind.FOREIGN
     assert classify_page_origin(["http://localhost:8770", "http://evil"], [], host, "http") is PageOriginKind.FOREIGN
+
+
+def test_a_client_has_one_key_for_its_ipv4_address_or_its_ipv6_network():
+    keys = map(rate_limit_key, ("::ffff:192.0.2.77", "2001:db8::77%eth0", "::1"))
+    assert list(keys) == ["192.0.2.77", "2001:db8::/64", "::1"]

@@ -25,6 +25,7 @@ from p2p.consensus.process.pipe_messages import (
     ResyncFromLeader,
     SetRaftPeers,
     SnapshotAssembler,
+    SnapshotChunk,
     SnapshotUnavailable,
     StartRaft,
     StopRaft,
@@ -163,3 +164,16 @@ def test_applied_bodies_go_into_frames_that_fit_and_keep_their_versions(monkeypa
     found = list(split_committed(applied))
     assert [(it.version, len(it.bodies)) for it in found] == [(3, 1), (4, 3), (7, 1), (8, 1)]
     assert tuple(body for it in found for body in it.bodies) == applied.bodies
+
+
+def test_each_snapshot_has_the_whole_size_limit(monkeypatch):
+    monkeypatch.setattr("p2p.consensus.process.pipe_messages.STATE_BYTES_MAX", 5)
+    assembler = SnapshotAssembler()
+    for version in (1, 2):
+        assert assembler.feed(SnapshotChunk(version, b"state", last=True)) == b"state"
+
+
+@pytest.mark.parametrize("record", [b"\x09", [True, 1, b"", True]])
+def test_a_record_must_be_a_list_that_begins_with_a_number(record):
+    with pytest.raises(InvalidPipeMessageError):
+        decode_message(msgpack.packb(record), TO_RAFT)

@@ -291,3 +291,13 @@ def test_a_hello_has_one_form(fields: tuple[object, ...]):
 
 def test_a_channel_never_shows_its_keys():
     assert "key" not in repr(SecureChannel(voter_identity(A), KEYS.get, lambda count: b"k" * count)).lower()
+
+
+def test_a_node_refuses_its_own_name_and_agrees_on_the_version_of_an_older_peer(monkeypatch):
+    with pytest.raises(ChannelError, match="same name"):
+        accepting_channel().receive(dialing_channel(voter_identity(B)).start_handshake())
+    newer = accepting_channel()
+    monkeypatch.setattr("p2p.consensus.process.secure_channel.VERSIONS", (1, 2))
+    older = dialing_channel()
+    run_handshake(older, newer)
+    assert older.version == newer.version == 2

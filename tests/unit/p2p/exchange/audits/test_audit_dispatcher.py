@@ -39,6 +39,7 @@ def test_a_guest_is_withdrawn_once_a_second_audit_confirms_its_fault(build_node)
     node.start_service(node.files.audits)
     node.advance(260)
     assert node.files.audit_failures == {RENTED: "illegal move"}
+    assert RENTED in node.state.withdrawals
 
 
 def test_verification_is_pending_until_an_audit_has_checked_the_newest_games(build_node):

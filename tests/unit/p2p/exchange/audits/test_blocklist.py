@@ -49,6 +49,7 @@ def test_a_withdrawal_survives_a_restart_without_a_quorum_and_is_replicated_once
     node.has_quorum = False
     node.withdraw(GUEST)
     assert not node.state.withdrawals
+    assert GUEST in node.files.withdrawn
     restarted = GuestGameBlocklist(node)
     assert restarted.withdrawal_times == {GUEST: START}
     node.has_quorum = True

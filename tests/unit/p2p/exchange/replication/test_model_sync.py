@@ -7,6 +7,7 @@ import pytest
 
 from managers.cluster.download_reports import PendingNetDownload
 from managers.state.commands import SetVoters
+from p2p.exchange.manifests import NET_CHUNK_BYTES
 from p2p.exchange.replication import model_sync
 from p2p.exchange.replication.model_sync import DEADLINE_MIN_S, LOST_S, REST_PASSES, ChampionInstallMonitor
 from ringrift_core.config.schema import Settings
@@ -85,6 +86,7 @@ def test_a_net_counts_as_lost_after_a_minute_of_failures_until_it_arrives(build_
     node.peers["b"].hold(NET)
     assert [sync(node), sync(node)] == [1, 0]
     assert not node.files.lost
+    node.advance(60)
     assert node.files.awaited_champions() == {NET.sha256: PendingNetDownload(share=1)}
     node.installer.installed[GAME] = NET.sha256
     installed_at = node.clock()
@@ -183,3 +185,16 @@ def test_an_ephemeral_node_installs_a_new_champion_at_once_and_replaces_a_delete
     node.folder.net(NET.sha256).unlink()
     assert sync(node) == 0
     assert sum(sync(node) for _ in range(REST_PASSES)) == 1
+
+
+def test_a_download_that_fails_but_makes_progress_is_not_lost(build_node, monkeypatch):
+    monkeypatch.setattr(model_sync, "PAUSE_PASSES", 1)
+    node = build_node("a", "b")
+    net = fake_file("net", b"a" * (NET_CHUNK_BYTES + 1))
+    node.cluster.force_promote(net.sha256)
+    sync(node)
+    node.advance(LOST_S)
+    node.peers["b"].hold(net)
+    node.peers["b"].routes[f"GET /blobs/{net.sha256}"] = net.content[:-1]
+    sync(node)
+    assert not node.files.lost

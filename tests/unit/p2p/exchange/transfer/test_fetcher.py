@@ -11,13 +11,13 @@ from p2p.exchange.transfer.bandwidth import YIELD_S
 from p2p.exchange.transfer.blob_server import NOT_HERE_YET
 from p2p.exchange.transfer.chain_download import EPHEMERAL_SILENCE_S, STARVED_S
 from p2p.exchange.transfer.chain_planner import ChainParentResponse
-from p2p.exchange.transfer.fetcher import OTHERS_S, FileFetcher
+from p2p.exchange.transfer.fetcher import HOLDER_LIMITS, OTHERS_S, FileFetcher
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts, FetchError
 from p2p.exchange.transfer.partial_downloads import LINGER_S
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from tests.support.builders.cluster_state import GAME, A, B
-from tests.support.nodes.exchange_node import fake_file, fake_shard, refusal, sha256, write_file
+from tests.support.nodes.exchange_node import digests, fake_file, fake_shard, refusal, sha256, write_file
 
 NET = fake_file("net", b"a" * NET_CHUNK_BYTES + b"b" * NET_CHUNK_BYTES + b"c")
 SMALL = fake_file("weights", b"weights")
@@ -152,6 +152,7 @@ def test_a_parent_sends_only_the_missing_chunks_and_the_net_can_be_relayed_for_a
     node.peers["c"].chunk_delay_s = STARVED_S + 1
     fetch(node, NET, "b", strategy="ephemeral")
     assert node.peers["c"].ranges == [(0, NET_CHUNK_BYTES), (2 * NET_CHUNK_BYTES, len(NET.content))]
+    assert node.peers["c"].range_limits["timeout_s"] == HOLDER_LIMITS.range_timeout_s(1)
     assert senders(node) == {"c": NET_CHUNK_BYTES + 1}
     assert not list(node.folder.incoming_nets.iterdir())
     assert node.files.models.download_progress(NET.sha256).share == 1
@@ -167,6 +168,7 @@ def test_a_starving_chain_is_left_for_the_holders(node, strategy, waited_s):
     node.advance(100)
     fetch(node, NET, "b", strategy=strategy)
     assert node.loop.time() == 100 + waited_s
+    assert node.peers["c"].range_limits["wait_s"] < node.peers["c"].range_limits["silence_s"]
     assert node.peers["b"].ranges == [(0, len(NET.content))]
 
 
@@ -181,3 +183,32 @@ def test_other_files_give_way_to_a_net(node):
 
 def test_the_time_limit_of_a_range_grows_with_its_size():
     assert DownloadTimeouts(start_s=10, min_bytes_s=1000).range_timeout_s(5000) == 15
+
+
+def test_a_waiting_holder_takes_over_when_the_busy_ones_fail(node):
+    for name in "bc":
+        node.peers[name].delay_s = 1
+    node.peers["d"].hold(SMALL)
+    fetch(node, SMALL, "bcd", ref=SMALL.ref)
+    assert node.loop.time() == 1
+
+
+def test_an_interrupted_download_is_kept_and_continued(node):
+    node.peers["b"].hold(NET)
+    node.peers["b"].routes[f"GET /blobs/{NET.sha256}"] = NET.content[:-1]
+    with pytest.raises(FetchError, match="sent 2 of 3 chunks"):
+        fetch(node, NET, "b")
+    node.peers["b"].routes.clear()
+    fetch(node, NET, "b")
+    assert senders(node) == {"b": 1}
+    assert node.peers["b"].range_limits["timeout_s"] == HOLDER_LIMITS.range_timeout_s(1)
+
+
+def test_a_shard_needs_its_manifest_even_if_only_a_slow_holder_has_it(node):
+    write_file(node.folder.fetched_shards(GAME) / f"{SHARD.ref.stem}.npz", SHARD.content)
+    with pytest.raises(FetchError, match="none of b, c has"):
+        fetch(node, SHARD, "bc", ref=SHARD.ref)
+    node.peers["b"].hold(SHARD)
+    node.peers["b"].delay_s = 15
+    fetch(node, SHARD, "bc", ref=SHARD.ref)
+    assert node.stored_shards() == digests(SHARD)

@@ -1,9 +1,11 @@
 """Rented machines use TLS without a configured certificate, and can prove no identity but their own."""
 
 import asyncio
+import io
 import json
 import ssl
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,7 +16,7 @@ from p2p.membership.join.guest_tokens import JOIN_TOKEN_PREFIX, create_join_toke
 from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.tls import key_pins
 from p2p.transport.tls.contexts import create_client_context, create_server_context
-from p2p.transport.tls.key_pins import KeyPin, create_node_key_context
+from p2p.transport.tls.key_pins import KeyPin, PinMismatchError, create_node_key_context
 from p2p.transport.tls.pin_file import PINS_NAME, load_pins
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
@@ -91,3 +93,11 @@ def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
     }
     redeem_join_token(tmp_path, token)
     assert load_listener_security(NodeSettings(data_dir=tmp_path), {}).tls is None
+
+
+def test_a_pin_equals_only_the_same_key_and_aborts_a_connection_without_a_certificate():
+    assert [KeyPin("a") == other for other in (KeyPin("a"), KeyPin("b"), True)] == [True, False, False]
+    connection = io.BytesIO()
+    with pytest.raises(PinMismatchError):
+        KeyPin("a").check(SimpleNamespace(get_extra_info={}.get, abort=connection.close))
+    assert connection.closed

@@ -5,6 +5,7 @@ import logging
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -20,8 +21,10 @@ from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probes import probe_host_and_tls
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.node.monitoring.coordination_log import NAME, add_log_secrets, log_to_folder
-from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts
+from p2p.transport.tls.certificate_reloading import ReloadingTlsContexts, parse_leaf, read_certificates
+from p2p.transport.tls.contexts import RelayedCertVerifier
 from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import StateBuilder
@@ -263,3 +266,25 @@ def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, day
     assert [
         condition.severity for condition in check_token_expiry(cluster.state, until - left_days * DAY_S)
     ] == severities
+
+
+def test_a_relayed_certificate_is_valid_for_the_node_that_it_names_or_if_it_is_shared(tmp_path):
+    own = IssuedCertificate("own")
+    verifier = RelayedCertVerifier()
+    verifier.update_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), parse_leaf([own.der], tmp_path))
+
+    def is_valid(der, node):
+        forms = {True: der, False: {"subjectAltName": [("DNS", "Laptop")]}}
+        connection = SimpleNamespace(getpeercert=lambda binary_form=False: forms[binary_form])
+        return verifier.is_valid_for_node(connection, node)
+
+    assert is_valid(b"another", "laptop")
+    assert not is_valid(b"another", "desktop")
+    assert is_valid(own.der, "desktop")
+
+
+def test_a_missing_file_and_a_malformed_certificate_are_configuration_errors(tmp_path):
+    with pytest.raises(ConfigError, match="cannot be read"):
+        read_certificates(tmp_path / "missing.pem")
+    with pytest.raises(ConfigError, match="does not begin with a valid"):
+        parse_leaf([b"garbage"], tmp_path)
