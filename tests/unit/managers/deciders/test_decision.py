@@ -3,9 +3,11 @@
 import pytest
 
 from managers.deciders.decision import Decision, FailureStreak, backoff_condition, failure_streak, wait_condition
+from managers.runtime.unschedulable_reasons import INSUFFICIENT_MEMORY
 from managers.state.commands import Cancel, Fail, HaltAll
-from managers.state.records.jobs import LOSSES_MAX
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
+from managers.state.records.jobs import LOSSES_MAX, JobEndCause
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, StateBuilder, selfplay, training
+from tests.unit.managers.deciders.snapshots import make_ended_job, make_run, make_state
 
 
 @pytest.fixture
@@ -146,3 +148,9 @@ def test_selfplay_that_was_ended_at_once_proves_nothing(cluster: StateBuilder, p
         cluster.advance(played_s)
     cluster.do(Cancel(job=name, reason="selfplay has switched to another net"))
     assert failure_streak(cluster.state, GAME, "selfplay").count == 1
+
+
+def test_a_cancelled_run_does_not_end_a_streak_of_failures_for_lack_of_memory():
+    failure = make_ended_job(make_run(), ago_s=1, status="failed", cause=JobEndCause.OUT_OF_MEMORY)
+    state = make_state(failure, make_ended_job(make_run(), took_s=600, status="cancelled"))
+    assert backoff_condition(state, GAME, "training", START, 3).reason == INSUFFICIENT_MEMORY

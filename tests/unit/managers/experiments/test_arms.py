@@ -1,5 +1,7 @@
 """The players and training runs that a request stands for."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from managers.experiments.arms import find_net, plan_training_arms
@@ -19,6 +21,7 @@ from tests.support.builders.cluster_state import (
     training_outcome,
 )
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import make_learner, make_net, make_state
 from tests.unit.managers.experiments.test_experiments import Lab
 
 
@@ -97,3 +100,28 @@ def test_six_digits_find_a_net_if_they_are_unique():
     for digits in ("aaaaa", "bbbbbb"):
         with pytest.raises(UnknownNetError):
             find_net(cluster.learner(), digits)
+
+
+def test_a_bundled_net_can_be_a_parent_before_the_cluster_has_it(lab):
+    bundled = find_net(lab.learner(), "expert")
+    assert plan_arms(lab, {"steps": 5}, parent="expert")[0].run.parent == bundled.sha256
+    known = make_net(bundled.sha256, version=7)
+    assert find_net(make_learner(known), "expert") == known
+
+
+def test_built_in_players_keep_their_own_search(lab):
+    assert [arm.label for arm in lab.plan(players=["heuristic:8", "greedy"]).arms] == ["greedy", "heuristic:8"]
+
+
+@pytest.mark.parametrize(("nets", "parent", "size"), [([], None, "nano"), ([make_net(arch="micro")], "none", "micro")])
+def test_training_from_random_weights_uses_the_size_of_the_current_net(nets, parent, size):
+    cluster = SimpleNamespace(state=make_state(make_learner(*nets, rows=10**6)))
+    base, _ = plan_arms(cluster, {"steps": 5}, parent=parent)
+    assert (base.run.parent, base.size) == (None, size)
+
+
+@pytest.mark.parametrize("size", ["2x128", "12x32"])
+def test_a_variant_needs_both_the_blocks_and_the_channels_of_its_parent(size):
+    cluster = SimpleNamespace(state=make_state(make_learner(make_net(arch="micro"), rows=10**6)))
+    with pytest.raises(InvalidArgumentError, match="cannot shrink"):
+        plan_arms(cluster, {"size": size})

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.scheduling.trial_scheduler import decide_experiments
 from managers.experiments.report_builder import build_report
 from managers.state.commands import HaltAll
-from managers.state.records.experiments import Experiment, TrialResult
+from managers.state.records.experiments import AdoptedVariant, Experiment, TrialResult
 from managers.state.records.tasks import TrialOutcome
 from ringrift_core.evaluation.matches.significance import min_detectable_elo
 from tests.unit.managers.experiments.test_experiments import SETTINGS, Lab
@@ -81,3 +81,11 @@ def test_the_summary_says_what_a_running_experiment_is_waiting_for():
     assert lab.report().summary.endswith("Pausing to stay within its share.")
     lab.do(HaltAll(by="ann", reason="test"))
     assert lab.report().summary.endswith("The cluster is halted.")
+
+
+def test_a_variant_counts_as_adopted_while_its_settings_are_in_force():
+    lab = Lab(nodes=1)
+    plan = lab.plan(variants=[{"steps": 50}])
+    for steps, adopted in ((50, 1), (60, None)):
+        lab.configure({"training.steps": steps})
+        assert report_on(lab, plan, adopted=AdoptedVariant(variant=1, revision=1)).adopted == adopted

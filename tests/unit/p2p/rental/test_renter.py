@@ -30,7 +30,7 @@ from managers.rental.provider import (
 from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.rental.cost_forecast import build_forecast
-from p2p.rental.renter import INVITED_S, POLL_S, REFUSALS_MAX, SWEEP_S, Renter, fetch_offers
+from p2p.rental.renter import INVITED_S, ORDERING_S, POLL_S, REFUSALS_MAX, SWEEP_S, Renter, fetch_offers
 from p2p.rental.service import STEP_S
 from p2p.rental.stopped_node import OfflineClusterStub
 from p2p.rental.traffic_poller import TrafficPoller
@@ -498,3 +498,45 @@ async def test_the_proof_remembers_why_a_machine_did_not_respond():
     cluster = ScriptedCluster(build_ledger(build_rental(gpus=1), proofs={"vast": build_proof(1)}))
     await cluster.renter.check_machines(ScriptedPeers().request)
     assert "no response" in cluster.renter.ledger.proofs["vast"].call_error
+
+
+@in_virtual_time
+async def test_a_check_stops_ordering_when_its_time_is_up():
+    cluster = ScriptedCluster()
+    cluster.on_save = lambda: setattr(cluster, "now", NOW + ORDERING_S)
+    cluster.change_ledger(accounts={"vast": AccountStatus(listed_at=NOW + ORDERING_S)})
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == 1
+
+
+@in_virtual_time
+async def test_an_accepted_order_ends_a_streak_of_refusals(monkeypatch):
+    monkeypatch.setattr("p2p.rental.renter.REFUSALS_MAX", 2)
+    cluster = ScriptedCluster(build_ledger(plan=plan_with(max_nodes=3)))
+
+    def refuse_every_other_order():
+        cluster.provider.errors = {} if len(cluster.provider.orders) % 2 else {"rent": OfferGoneError("taken")}
+
+    cluster.on_save = refuse_every_other_order
+    await cluster.renter.scale_up()
+    assert list(cluster.provider.machines) == ["h1", "h3", "h5"]
+
+
+@pytest.mark.parametrize(("polled_ago_s", "orders"), [(60, 4), (2 * HOUR, 2)])
+@in_virtual_time
+async def test_an_expired_proof_does_not_let_a_whole_fleet_be_ordered(polled_ago_s, orders):
+    cluster = ScriptedCluster(
+        build_ledger(proofs={"vast": build_proof(5, polled_at=NOW - polled_ago_s)}), follow_gains=True
+    )
+    await cluster.renter.scale_up()
+    assert len(cluster.provider.orders) == orders
+
+
+@in_virtual_time
+async def test_regular_polls_do_not_extend_the_time_for_a_start():
+    cluster = ScriptedCluster(build_ledger(build_rental(phase="starting")), start_minutes=2)
+    cluster.nodes.clear()
+    for _ in range(4):
+        cluster.now += 30
+        await cluster.renter.manage_machines()
+    assert not cluster.provider.machines

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +11,8 @@ from managers.rental.cost_report import BudgetChangeRequest, CostReport
 from managers.rental.ledger import Ledger
 from managers.rental.provider import ProviderError
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficPrice
+from managers.runtime.condition import ConditionRegistry
+from managers.runtime.duties import DutyRegistry
 from managers.state.commands import InitClusterId, Join, SetVoters, TakeRole
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
@@ -258,6 +260,7 @@ class Owner:
         self.cluster.do(InitClusterId(cluster_id="0123abcd" * 4))
         self.provider = ScriptedProvider()
         self.peers = ScriptedPeers()
+        self.conditions = ConditionRegistry(lambda: self.cluster.now)
         self.stored = None
 
     async def read(self):
@@ -280,6 +283,7 @@ class Owner:
             self.cluster,
             settings=Settings(rental=RentalSettings(**{"source": "http://a.example/a.tar"} | rental)),
             folder=SimpleNamespace(rental=None),
+            duties=DutyRegistry(self.conditions, lambda: self.cluster.now),
             reports={},
             status=SimpleNamespace(gpu_efficiency=None),
             membership=SimpleNamespace(reliability=SimpleNamespace(not_rented=frozenset())),
@@ -463,3 +467,42 @@ async def test_only_the_request_that_lifts_end_all_says_so(owner):
         await owner.call("POST /admin/budget", build_request(end_all=end_all)) for end_all in (True, True, False, False)
     ]
     assert [json.loads(response)["end_all_lifted"] for response in responses] == [False, False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("rentals", "keys", "renter", "state"),
+    [(1, KEYS, "a", "ok"), (0, KEYS, "a", "idle"), (1, {}, "a", "idle"), (1, KEYS, "b", "idle")],
+)
+@in_virtual_time
+async def test_supervising_machines_is_the_duty_of_a_node_with_keys_unless_another_rents(
+    owner, rentals, keys, renter, state
+):
+    owner.give_role_to(renter)
+    await owner.start(build_ledger(*[build_rental()] * rentals), keys=keys)
+    owner.conditions.refresh()
+    assert owner.node.duties.statuses[0].state == state
+
+
+@pytest.mark.parametrize(("slept_s", "polls"), [(LEASE_S / 3, 0), (LEASE_S - 1, 1), (3 * LEASE_S, 1)])
+@in_virtual_time
+async def test_machines_are_polled_at_once_after_a_sleep_but_not_at_each_renewal(owner, slept_s, polls):
+    service = await owner.start(build_ledger(build_rental(heard_at=NOW), plan=plan_with(max_nodes=1)))
+    async with owner.running():
+        owner.cluster.advance(slept_s)
+        await service.maintain_renter_role()
+        await asyncio.sleep(1)
+    assert len(service.ledger.game_usage) == polls
+
+
+@in_virtual_time
+async def test_closing_the_service_closes_its_accounts(owner, monkeypatch):
+    closed = []
+    account = AsyncExitStack()
+    account.callback(closed.append, "vast")
+    monkeypatch.setattr(service_module, "open_provider_client", lambda *_: account)
+    service = await owner.start(check_seconds=7200)
+    await service.set_budget(BudgetChangeRequest())
+    assert service.ledger.name_prefix == "rr-0123abcd-"
+    assert max(part.progress_s for part in service.services) > 7200  # a long pause between checks is not a stall
+    await service.__aexit__()
+    assert (closed, service.renter) == (["vast"], None)

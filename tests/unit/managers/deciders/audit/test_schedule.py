@@ -166,3 +166,14 @@ def test_a_guest_that_leaves_nothing_to_compare_is_reported():
     audits = Audits()
     audits.finish(AuditResult(games=10_000))
     assert audits.schedule.overdue_guests(START) == {FIRST: LOW_COVERAGE}
+
+
+def test_the_limit_on_concurrent_audits_includes_those_that_are_running(monkeypatch):
+    monkeypatch.setattr("managers.deciders.audit.schedule.RUNNING_MAX", 1)
+    audits = Audits(make_member(RENTAL_1), make_job(selfplay(), RENTAL_1))
+    assert [len(audits.start()) for _ in range(2)] == [1, 0]
+
+
+def test_a_guest_that_is_no_longer_audited_is_not_due():
+    audits = Audits()
+    assert audits.schedule.start_due_audits(audits.state, {"owner"}, set(), START) == []

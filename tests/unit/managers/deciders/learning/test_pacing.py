@@ -3,6 +3,7 @@
 import pytest
 
 from managers.deciders.learning.pacing import (
+    BATCH_MAX,
     GROWTH_RUN_S,
     NET_S,
     RUN_OVERHEAD_S,
@@ -395,3 +396,31 @@ def test_a_surge_during_a_run_is_attributed_to_the_shallowest_search():
         make_member(gpus=1), make_learner(make_net(), rows=12_048_000), *two_runs(10, sized_for="gpu"), *jobs
     )
     assert full_search_tuner().choose_sims(state, GAME) == 128
+
+
+@pytest.mark.parametrize(
+    ("cores", "values", "search"),
+    [
+        (32, {}, (64, 1, 1.0)),
+        (1, {"bootstrap": "expert"}, (32, 2, 1.0)),
+        (1, {"bootstrap": "expert", "full_share": 0.5}, (32, 2, 0.5)),
+    ],
+)
+def test_surplus_cores_and_a_bundled_start_get_deeper_full_searches(cores, values, search):
+    state = make_state(make_member(cores=cores))
+    chooser = LearningLoopTuner(build_settings(selfplay=values))
+    assert (
+        chooser.choose_sims(state, GAME),
+        chooser.choose_search_version(state, GAME),
+        chooser.choose_full_share(state, GAME),
+    ) == search
+
+
+def test_a_very_long_run_gets_more_steps_once_its_batch_is_at_the_limit():
+    state = make_state(make_member(gpus=1), make_learner(make_net(), rows=10**8), *two_runs(1, batch=8192))
+    assert full_search_tuner().choose_run_size(state, GAME).batch == BATCH_MAX
+
+
+def test_a_large_fleet_gets_the_batch_that_fills_its_largest_machine():
+    state = make_state(make_member(gpus=1), make_member("b", gpus=32), make_learner(make_net(), rows=200_000))
+    assert full_search_tuner().choose_run_size(state, GAME).batch == 2048

@@ -1,8 +1,10 @@
 """Helper jobs: when they are queued, where they run, and when they end."""
 
+from functools import partial
+
 import pytest
 
-from managers.deciders.scheduling.child_jobs import EXCLUDED_S
+from managers.deciders.scheduling.child_jobs import EXCLUDED_S, rank_nodes_for_child_job
 from managers.deciders.scheduling.job_dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import (
@@ -25,8 +27,26 @@ from managers.state.commands import (
 )
 from managers.state.records.jobs import SoloTrainingTime
 from managers.state.schema import NotFinalizedError
-from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    OTHER_GAME,
+    START,
+    A,
+    StateBuilder,
+    selfplay,
+    training,
+    training_outcome,
+)
 from tests.support.builders.settings import build_settings
+from tests.unit.managers.deciders.snapshots import (
+    make_ended_job,
+    make_helper,
+    make_job,
+    make_member,
+    make_play,
+    make_run,
+    make_state,
+)
 from tests.unit.p2p.auth.test_command_authorization import refused
 
 
@@ -185,3 +205,24 @@ def test_helpers_need_finalization_and_a_finding_says_so():
     assert "upgrade finalize" in finding.remedy
     assert not [*undersized_group_conditions(cluster.state, build_settings(), cluster.now)]
     assert not [*undersized_group_conditions(SharedRun().state, cluster.settings, cluster.now)]
+
+
+def test_helpers_prefer_the_hosts_gpu_model_and_each_other_node_has_its_own_reason():
+    inside = partial(make_member, gpus=1, trusted_address="10.0.0.1")
+    members = [
+        inside(),
+        *(inside(node, gpu_model="other") for node in "bcde"),
+        inside("same"),
+        inside("leaving", draining=True),
+        make_member("outside"),
+    ]
+    failures = [
+        make_ended_job(make_play(), "same", status="failed"),
+        make_ended_job(make_helper(), "outside", status="failed"),
+    ]
+    state = make_state(*members, make_job(make_run(), "a"), *failures)
+    configured = build_settings(training={"trusted_network": "10.0.0.0/24", "machines": 2})
+    reasons = rank_nodes_for_child_job(state, configured, make_job(make_helper(engine="ddp")), START)
+    assert next(iter(reasons.items())) == ("same", "")
+    assert reasons["leaving"] == "is not available"
+    assert "no address" in reasons["outside"]

@@ -14,6 +14,7 @@ from tests.unit.managers.deciders.snapshots import (
     make_gauntlet,
     make_job,
     make_member,
+    make_part,
     make_play,
     make_run,
     make_state,
@@ -176,3 +177,16 @@ def test_only_selfplay_may_wait_for_its_busy_node_without_a_limit():
     waiting = [make_job(task, ago_s=3600, pinned_node="a") for task in (make_run(), selfplay())]
     state = make_state(make_member(cores=1), *waiting, make_job(make_gauntlet(), "a"))
     assert [command.job for command in select_commands(build_dispatcher().decide(state, START), Cancel)] == ["j0"]
+
+
+def test_a_part_does_not_interrupt_the_node_that_is_kept_for_training():
+    assert (
+        place(
+            make_member(),
+            make_member("b", 12),
+            make_job(make_gauntlet(), "b"),
+            make_ended_job(make_run()),
+            make_job(make_part()),
+        )
+        == []
+    )

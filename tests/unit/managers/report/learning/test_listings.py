@@ -23,15 +23,15 @@ from tests.unit.managers.deciders.snapshots import make_ended_job, make_gauntlet
 D, E = NETS[3:5]
 
 
-@pytest.fixture(scope="module")
-def index(tmp_path_factory):
+@pytest.fixture
+def index(tmp_path):
     nets = [
         make_net(net, version=number, at=number, status=NetStatus.NOT_PASSED)
         for number, net in enumerate((A, B, C, D), 1)
     ]
     nets[1] = nets[1].model_copy(update={"name": "Keeper", "note": "good opening", "reason": "it lost"})
     state = make_state(make_learner(*nets, champions=[A]), make_learner(make_net(E, version=9, at=9), game=OTHER_GAME))
-    return NetIndex(state, ModelRegistry(tmp_path_factory.mktemp("models")), (GAME, OTHER_GAME))
+    return NetIndex(state, ModelRegistry(tmp_path), (GAME, OTHER_GAME))
 
 
 @pytest.mark.parametrize(

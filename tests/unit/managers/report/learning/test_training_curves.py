@@ -18,7 +18,7 @@ from managers.state.commands import FinalizeUpgrade
 from managers.state.records.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.cli.node_commands.learning_curves import export_tensorboard
 from p2p.rental.spending_sync import SpendingSync
-from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.builders.cluster_state import GAME, START, StateBuilder
 from tests.support.builders.run_history import BATCH, STEPS, build_example_curves, compute_losses, train_with_curve
 from tests.support.nodes.lone_node import StubNode
 
@@ -115,6 +115,9 @@ def test_an_open_tensorboard_follows_repeated_exports(tmp_path):
 
 
 def test_the_middle_of_a_run_has_half_of_its_samples_time_and_cost():
-    [run] = build_example_curves(1).runs
+    cluster = StateBuilder()
+    train_with_curve(cluster, 1)
+    spending = SpendingHistory().record("a", 0, START).record("a", 2, cluster.now)
+    [run] = build_learning_curves(cluster.state, GAME, spending).runs
     middle = next(point for point in run.curve if point.step == run.steps / 2)
     assert (middle.samples, middle.at, middle.dollars) == (run.samples / 2, (run.started_at + run.ended_at) / 2, 1)

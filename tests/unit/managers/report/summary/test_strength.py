@@ -199,3 +199,18 @@ def test_a_change_of_elo_is_shown_only_if_it_is_exact_and_agrees_with_the_match(
     comparison = compare_strength(night.learners[GAME], night.start)
     assert (comparison.change, comparison.elo_change) == (change, elo_change)
     assert (comparison.new_champions, len(comparison.curve), comparison.is_partial) == (1, 2, False)
+
+
+@pytest.mark.parametrize(
+    ("has_adopted", "wins", "elo_bonus", "change"),
+    [(False, 105, 0, "no_measured_gain"), (False, 160, 0, "stronger"), (True, 105, 500, "no_measured_gain")],
+)
+def test_the_direct_match_decides_whether_a_champion_has_passed_the_bundled_net(has_adopted, wins, elo_bonus, change):
+    night = Night()
+    if has_adopted:
+        night.adopt(GAME)
+    rating = rating_for_wins(GAME, wins)
+    rating = rating.model_copy(update={"elo": rating.elo + elo_bonus})
+    for hour in (1, 2):
+        night.crown(GAME, night.add_net(GAME, hour, NetStatus.PROMOTED), hour, "manual", rating)
+    assert compare_strength(night.learners[GAME], night.start).change == change
