@@ -1,7 +1,8 @@
 """A pytest plugin that runs the collected tests against mutants of the source. `make test-mutants` starts it.
 
 Each mutant gets a fork, and the tests that reached its line in an earlier run with `--cov-context=test`. The score is
-a lower bound: child processes run the unchanged source, and some mutants do not change behaviour.
+a lower bound: child processes run the unchanged source, a cache or shared fixture credits a line to its first user
+alone, and some mutants do not change behaviour.
 """
 
 import random
@@ -80,7 +81,6 @@ class MutantRunner:
         self._write_line = write_line
         self._case_seconds = {name: cost.wall_s / cost.cases for name, cost in read_table().items()}
         self._kills = Counter()  # by source file, function and test
-        self._verified = set()
         self._functions = LoadedFunctions()
         coverage = Coverage()
         coverage.load()
@@ -94,12 +94,13 @@ class MutantRunner:
             failed = find_failing_test(tests, partial(self._functions.activate, mutant), self._limit_s)
             if failed is None:
                 return "survived"
-            if failed in self._verified or find_failing_test([failed]) is None:
-                self._verified.add(failed)
+            # The control repeats the earlier tests too, since their order alone may cause a failure.
+            broken = find_failing_test(tests[: tests.index(failed) + 1])
+            if broken is None:
                 self._kills[mutant.path, mutant.function_line, failed] += 1
                 return "killed"
-            self._write_line(f"ignoring {failed.nodeid}: it also fails without a mutant")
-            del self._tests[failed.nodeid]
+            self._write_line(f"ignoring {broken.nodeid}: it also fails without a mutant")
+            del self._tests[broken.nodeid]
         return "unreached"
 
     def _select_tests(self, mutant):

@@ -34,8 +34,10 @@ def test_without_assertions():
     except ValueError:
         pass
 
-def test_broken():
-    assert unchecked.cost(1, 1) is None
+def test_without_isolation():
+    is_first = unchecked.cost.cache_info().misses == 0
+    unchecked.cost(1, 1)
+    assert is_first
 """
 
 
@@ -56,7 +58,7 @@ def test_only_a_test_that_tells_a_mutant_from_the_source_kills_it(tmp_path):
     assert "all: 5 of 10 killed" in report
     assert report.count("survived unchecked.py") == 4
     assert "unreached unchecked.py:7: raise ValueError -> pass" in report
-    assert "ignoring test_cost.py::test_broken" in report
+    assert "ignoring test_cost.py::test_without_isolation" in report
 
 
 @pytest.mark.parametrize(
