@@ -1,30 +1,55 @@
-"""Virtual time for code that uses threads: their work is done at once, so no timeout can overtake it."""
+"""Runs a test on virtual time, with the work of executors done inline so that time never jumps past a thread."""
 
 import asyncio
-from concurrent.futures import Future, ThreadPoolExecutor
+import functools
+from concurrent.futures import Executor, Future
 
 from tests.support.system.virtual_time import VirtualLoop
 
-HUNG_S = 100_000.0
+HUNG_S = 1e7
 
 
-class InlineExecutor(ThreadPoolExecutor):
-    def submit(self, work, /, *arguments, **options):
+class InlineExecutor(Executor):
+    def __init__(self, *_args, **_options):
+        self.is_shut_down = False
+
+    def submit(self, function, /, *args, **options):
         future = Future()
-        future.set_result(work(*arguments, **options))
+        try:
+            future.set_result(function(*args, **options))
+        except Exception as error:  # noqa: BLE001 - the future's reader gets it
+            future.set_exception(error)
         return future
+
+    def shutdown(self, **_options):
+        self.is_shut_down = True
 
 
 class ThreadlessLoop(VirtualLoop):
-    """Does the work of threads at once, so that it takes no virtual time."""
-
-    def run_in_executor(self, _executor, work, *arguments):
-        future = self.create_future()
-        future.set_result(work(*arguments))
-        return future
+    def run_in_executor(self, executor, func, *args):
+        return super().run_in_executor(InlineExecutor(), func, *args)
 
 
 def run_threadless(main):
-    """Run to the end, like `asyncio.run`."""
+    """Like `asyncio.run`, but fails instead of waiting forever."""
     with asyncio.Runner(loop_factory=ThreadlessLoop) as runner:
         return runner.run(asyncio.wait_for(main, HUNG_S))
+
+
+def threadless(test):
+    """Turn an async test into a plain one."""
+
+    @functools.wraps(test)
+    def run(*args, **fixtures):
+        run_threadless(test(*args, **fixtures))
+
+    return run
+
+
+def loop_time():
+    return asyncio.get_running_loop().time()
+
+
+async def settle():
+    """Let all other tasks run until they wait for something."""
+    await asyncio.sleep(0.001)

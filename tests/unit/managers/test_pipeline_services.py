@@ -20,8 +20,8 @@ from ringrift_core.errors import RingriftError, StorageError
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, selfplay
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.lone_node import lone_pipeline
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
-from tests.unit.managers.threadless_loop import loop_time, threadless
 
 REACTION_S = 0.3  # several wake-ups, but less than the interval between two passes
 IDLE_MACHINE = ResourceSnapshot(1 << 40, 1 << 40, 1 << 36, 1 << 36, 0.0, 0, 0)

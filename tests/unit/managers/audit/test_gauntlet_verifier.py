@@ -26,11 +26,11 @@ from ringrift_core.evaluation.matches.match_file import list_rated_files, read_r
 from ringrift_core.storage import make_folder
 from tests.support.builders.cluster_state import GAME, A, StateBuilder, canary, canary_outcome
 from tests.support.builders.settings import build_settings
+from tests.support.system.threadless_loop import settle, threadless
 from tests.support.system.waiting import until
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.unit.managers.split_gauntlet_state import SplitGauntletState
 from tests.unit.managers.stored_gauntlets import STRONG, WEAK, played, told
-from tests.unit.managers.threadless_loop import settle, threadless
 
 GUEST = "guest.12345678"
 FAULT = "9 of 100 decisions differ from what the named players would choose"

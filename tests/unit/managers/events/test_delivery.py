@@ -8,7 +8,7 @@ from managers.events import delivery
 from managers.events.catalog import make_event_by_name
 from managers.events.delivery import FAILURES_LOGGED_MAX, HANDLER_TIMEOUT_S, PUBLISHES_WINDOW_S, Subscriber
 from ringrift_core.errors import PreconditionError
-from tests.unit.managers.threadless_loop import threadless
+from tests.support.system.threadless_loop import threadless
 
 EVENT = make_event_by_name("LOOP_RESUMED", {}, "a", 1.0)
 

@@ -14,8 +14,8 @@ from managers.events.catalog import EloUpdated, LoopResumed, TrainingCompleted
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.virtual_time import run_virtual
-from tests.unit.managers.threadless_loop import threadless
 
 DONE = DataEventType.TRAINING_COMPLETED
 PAYLOAD = {"config": "square8_2p"}

@@ -19,8 +19,8 @@ from managers.state.proposer import Proposer
 from managers.state.records.members import DISTILLATION_LEADER
 from managers.state.records.tasks import TrainingTask
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
+from tests.support.system.threadless_loop import settle, threadless
 from tests.unit.managers.jobs.test_job_manager import FakeChild, Inputs, JobManagerHarness, until
-from tests.unit.managers.threadless_loop import settle, threadless
 
 SMALL = "5" * 64
 TRAINED = {

@@ -14,9 +14,9 @@ from managers.state.records.jobs import SoloTrainingTime
 from managers.state.records.tasks import TrainingHelperTask
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import A, B, StateBuilder, canary, selfplay, training
+from tests.support.system.threadless_loop import settle, threadless
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 from tests.unit.managers.jobs.test_spec_builder import job_of
-from tests.unit.managers.threadless_loop import settle, threadless
 
 RUN = training().model_copy(update={"size": "nano"})
 

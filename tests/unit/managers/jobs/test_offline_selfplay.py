@@ -19,8 +19,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
-from tests.unit.managers.threadless_loop import threadless
 
 TROUBLE = "the raft process has not responded for 11 s"
 

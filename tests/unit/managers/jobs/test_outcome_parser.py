@@ -28,7 +28,7 @@ from managers.state.records.tasks import (
 from ringrift_core.errors import InvariantError
 from ringrift_core.training.run_files.loss_curve import METRICS_FILE
 from tests.support.builders.cluster_state import GAME, HEURISTIC, A, B, selfplay, training
-from tests.unit.managers.threadless_loop import threadless
+from tests.support.system.threadless_loop import threadless
 
 ROW = {
     "opponent": "heuristic", "sha256": HEURISTIC, "games": 40, "wins": 36, "share": 0.9, "low": 0.8, "high": 1.0,

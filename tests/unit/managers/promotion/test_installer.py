@@ -17,8 +17,8 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GAME, START
 from tests.support.system.full_disk import full_disk_at
 from tests.support.system.io_errors import unreadable
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.unit.managers.stored_gauntlets import GauntletState
-from tests.unit.managers.threadless_loop import loop_time, threadless
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 KEY = ConfigKey.parse(GAME)

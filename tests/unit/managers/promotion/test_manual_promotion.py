@@ -40,10 +40,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.checkpoint_import import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START, StateBuilder, add_net_command
 from tests.support.builders.settings import build_settings
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.jobs.test_job_manager import State
 from tests.unit.managers.stored_gauntlets import RATED_ELO, STRONG, WEAK, Consensus, GauntletState, umpire
-from tests.unit.managers.threadless_loop import loop_time, threadless
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)

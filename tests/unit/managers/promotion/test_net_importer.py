@@ -22,7 +22,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.checkpoint_import import AdmittedNet, admit_net, register_verified_net, to_admitted_net
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GAME, KEY, START, A, B, StateBuilder
-from tests.unit.managers.threadless_loop import threadless
+from tests.support.system.threadless_loop import threadless
 from tests.unit.nn.formats.test_saved_formats import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
 

@@ -3,7 +3,7 @@
 from managers.promotion.records import PromotionRequest, PromotionTicket
 from managers.promotion.request_log import RequestLog
 from tests.support.builders.cluster_state import KEY
-from tests.unit.managers.threadless_loop import threadless
+from tests.support.system.threadless_loop import threadless
 
 
 def ticket(number, path="unknown", **fields):

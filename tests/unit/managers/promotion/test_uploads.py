@@ -12,9 +12,9 @@ from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.storage import write_atomic
 from tests.support.nodes.process_cluster import is_converged
+from tests.support.system.threadless_loop import threadless
 from tests.support.virtual.cluster import virtual_cluster
 from tests.support.virtual.machines import FREE_BYTES
-from tests.unit.managers.threadless_loop import threadless
 
 
 def open_store(path, clock=float):

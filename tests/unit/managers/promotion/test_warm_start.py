@@ -21,8 +21,8 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GATE, START, A, StateBuilder
 from tests.support.builders.settings import build_settings
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.deciders.learning.test_related_nets import add_rated_champion, crowned, with_outpaced_game
-from tests.unit.managers.threadless_loop import threadless
 
 HEX, MORE = "hex8_2p", "hex8_3p"
 

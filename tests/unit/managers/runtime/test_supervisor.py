@@ -9,8 +9,8 @@ import pytest
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, group_into_start_layers
 from managers.runtime.supervisor import ServiceFailedError, Supervisor
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.virtual_time import run_virtual
-from tests.unit.managers.threadless_loop import threadless
 
 PLAIN = RestartBudget(restarts_max=3, window_s=100, first_s=1, delay_max_s=10, jitter=0, cooldown_s=500)
 

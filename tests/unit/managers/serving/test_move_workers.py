@@ -10,8 +10,8 @@ from managers.serving import move_workers
 from managers.serving.move_workers import ChampionCheckpoint, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
+from tests.support.system.threadless_loop import loop_time, settle, threadless
 from tests.unit.managers.serving.fake_worker import FakeWorkers
-from tests.unit.managers.threadless_loop import loop_time, settle, threadless
 
 ECHO = r"""
 import sys

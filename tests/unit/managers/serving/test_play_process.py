@@ -13,9 +13,9 @@ import pytest
 from managers.serving import play_process
 from managers.serving.play_process import PlayProcessClient
 from ringrift_core.errors import StorageError
+from tests.support.system.threadless_loop import loop_time, settle, threadless
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.managers.serving.fake_worker import FakeWorkers
-from tests.unit.managers.threadless_loop import loop_time, settle, threadless
 
 ECHO = """
 import json, os, sys, time

@@ -9,9 +9,9 @@ from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, PREEMPTION_S, GpuAlloca
 from managers.machine.gpu_probe import Gpu
 from tests.support.builders.cluster_state import A, canary, selfplay, training
 from tests.support.builders.settings import build_settings
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.jobs.test_outcome_parser import TASKS
-from tests.unit.managers.threadless_loop import loop_time, threadless
 
 
 class Clock:

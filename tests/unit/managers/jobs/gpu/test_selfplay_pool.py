@@ -19,9 +19,9 @@ from managers.state.ports import ExitCause, JobExit, JobUsage, LaunchError, Laun
 from managers.state.records.jobs import JobStatus
 from tests.fake_gpu.cost_model import process_bytes
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher, JobManagerHarness, run
 from tests.unit.managers.jobs.test_spec_builder import spec
-from tests.unit.managers.threadless_loop import threadless
 
 
 @dataclass

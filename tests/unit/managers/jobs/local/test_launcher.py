@@ -17,7 +17,7 @@ from managers.jobs.local.process_group import JOB_MARK_VAR, OomKillDetector, Pro
 from managers.jobs.reports import REPORT_BYTES_MAX, UNREAD_MAX
 from managers.state.ports import ExitCause, JobExit, JobUsage, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
-from tests.unit.managers.threadless_loop import InlineExecutor, loop_time, settle, threadless
+from tests.support.system.threadless_loop import InlineExecutor, loop_time, settle, threadless
 
 SETTINGS = WatchdogAndLogSettings(hang_s=25, stop_s=3, sample_s=10, logs_max=1)
 
