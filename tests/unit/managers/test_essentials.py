@@ -1,7 +1,5 @@
 """Which nets must survive, and when a ledger accounts for all rented machines."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from managers.essentials import LEDGER_LAG_S, describe_missing, essential_nets, is_ledger_complete, retained_nets
@@ -9,12 +7,10 @@ from managers.state.commands import LabelNet, TakeRole
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 from tests.support.builders.cluster_state import GAME, NETS, START, StateBuilder
+from tests.unit.managers.rental.ledger_records import build_ledger, build_rental
 
-RENTED = "guest.aa000001"
-
-
-def build_ledger(updated_at, *nodes):
-    return SimpleNamespace(updated_at=updated_at, rentals={node: SimpleNamespace(node_name=node) for node in nodes})
+RENTAL = build_rental("aa000001", planned_at=START - 1)
+RENTED = RENTAL.node_name
 
 
 def test_recent_champions_and_named_nets_are_essential_and_the_rest_of_the_line_is_retained():
@@ -42,11 +38,11 @@ def test_recent_champions_and_named_nets_are_essential_and_the_rest_of_the_line_
     ("guest", "ledger", "is_complete"),
     [
         ("guest.00000001", None, False),
-        ("guest.00000001", build_ledger(START - LEDGER_LAG_S), True),
-        ("guest.00000001", build_ledger(START - LEDGER_LAG_S - 1), False),
-        (RENTED, build_ledger(START - 1), False),
-        (RENTED, build_ledger(START - 1, RENTED), True),
-        (RENTED, build_ledger(START), True),
+        ("guest.00000001", build_ledger(charged_at=START - LEDGER_LAG_S), True),
+        ("guest.00000001", build_ledger(charged_at=START - LEDGER_LAG_S - 1), False),
+        (RENTED, build_ledger(charged_at=START - 1), False),
+        (RENTED, build_ledger(RENTAL, charged_at=START - 1), True),
+        (RENTED, build_ledger(charged_at=START), True),
     ],
 )
 def test_a_ledger_must_be_about_as_new_as_the_renters_lease_and_know_its_machines(guest, ledger, is_complete):

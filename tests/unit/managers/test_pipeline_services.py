@@ -127,6 +127,11 @@ async def test_an_elected_node_has_measured_joined_and_claimed_before_its_start_
     async with loop:
         assert seen == [(True, 1 << 36, 2)]
         assert loop.router is host.router
+
+
+@threadless
+async def test_a_snapshot_that_skips_records_is_published_as_missed_events(host):
+    async with host.build():
         (on_snapshot,) = host.cluster.snapshot_listeners
         on_snapshot(3, host.cluster.state, host.cluster.state.model_copy(update={"seq": 99}))
         assert {event["last_seq"] for event in host.events("EVENTS_MISSED")} == {99}
@@ -206,13 +211,19 @@ async def test_the_reports_of_a_job_reach_heartbeats_events_listeners_and_the_gp
 
 
 @threadless
-async def test_low_memory_and_the_curriculum_are_each_published_once(host):
+async def test_low_memory_is_published_once(host):
     async with host.build():
         await asyncio.sleep(REACTION_S)
         assert not host.events("MEMORY_PRESSURE")
         host.resources = replace(IDLE_MACHINE, unfit="memory: full", memory_free_bytes=5)
         await asyncio.sleep(2 * pipeline.PASS_S)
     assert [event["available_bytes"] for event in host.events("MEMORY_PRESSURE")] == [5]
+
+
+@threadless
+async def test_an_unchanged_curriculum_is_published_once(host):
+    async with host.build():
+        await asyncio.sleep(2 * pipeline.PASS_S + REACTION_S)
     assert len(host.events("CURRICULUM_REBALANCED")) == 1
 
 
@@ -249,12 +260,9 @@ async def test_each_outage_of_the_log_is_reported_once_and_decisions_resume_afte
 
 
 @threadless
-async def test_the_leader_acts_on_failed_audits_lost_nets_and_old_job_folders(host, monkeypatch):
-    monkeypatch.setattr("managers.jobs.job_manager.FOLDERS_KEPT", 0)
+async def test_the_leader_quarantines_members_for_failed_audits_and_lost_nets(host):
     host.cluster.add_champion(A)
     host.cluster.join("b")
-    old_folder = host.folder.job("forgotten")
-    old_folder.mkdir(parents=True)
     async with host.build() as loop:
         assert loop.lost == {}
         loop.files.lost = {A}
@@ -263,6 +271,15 @@ async def test_the_leader_acts_on_failed_audits_lost_nets_and_old_job_folders(ho
         assert loop.lost == {GAME: A}
         assert set(loop.node.membership.reliability.quarantined) == {"a", "b"}
         assert host.cluster.state.members["b"].draining
+
+
+@threadless
+async def test_old_job_folders_are_deleted_after_a_while(host, monkeypatch):
+    monkeypatch.setattr("managers.jobs.job_manager.FOLDERS_KEPT", 0)
+    old_folder = host.folder.job("forgotten")
+    old_folder.mkdir(parents=True)
+    async with host.build():
+        await asyncio.sleep(REACTION_S)
         assert old_folder.exists()
         await host.skip(pipeline.CLEAN_S)
         assert not old_folder.exists()

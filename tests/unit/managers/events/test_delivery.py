@@ -40,7 +40,7 @@ async def test_all_failures_are_counted_but_only_the_first_are_logged(caplog):
     subscriber.close()
     await task
     assert (subscriber.status().delivered, subscriber.status().failures) == (1, FAILURES_LOGGED_MAX + 2)
-    assert len(caplog.records) == FAILURES_LOGGED_MAX + 1
+    assert sum(record.name == delivery.logger.name for record in caplog.records) == FAILURES_LOGGED_MAX + 1
 
 
 @pytest.mark.parametrize(("cleanup_s", "is_disabled"), [(0.5, False), (10, True)])

@@ -612,27 +612,54 @@ def test_the_journal_has_every_event_once_and_before_any_subscriber():
 
 
 @threadless
-async def test_a_handler_keeps_its_other_topics_and_gets_what_threads_published_before_the_start():
+async def test_a_handler_keeps_its_other_topics_when_one_is_cancelled():
+    received = []
+
+    async def handler(event):
+        received.append(event.type.name)
+
+    async with EventRouter("a", "1", lambda: 1.0) as router:
+        router.subscribe("LOOP_RESUMED", handler)
+        cancel = router.subscribe("LOOP_HALTED", handler)
+        cancel()
+        router.publish("LOOP_RESUMED")
+        router.publish("LOOP_HALTED", {"reason": "smoke"})
+    assert received == ["LOOP_RESUMED"]
+    assert router.subscribers()[0].name.endswith(".handler")
+
+
+@threadless
+async def test_another_thread_may_publish_before_the_start_but_not_subscribe():
     received = []
 
     async def handler(event):
         received.append(event.type.name)
 
     router = EventRouter("a", "1", lambda: 1.0)
-    spread = []
-    router.spread = spread.append
-    router.subscribe("LOOP_RESUMED", handler)
-    cancel = router.subscribe("LOOP_HALTED", handler)
-    cancel()
+    router.subscribe("*", handler)
     with ThreadPoolExecutor(1) as thread:
-        thread.submit(router.publish, "LOOP_RESUMED")
+        thread.submit(router.publish, "LOOP_RESUMED").result()
         assert isinstance(thread.submit(router.subscribe, "*", print).exception(), PreconditionError)
     async with router:
-        router.publish_here("LOOP_HALTED", {"reason": "smoke"})
+        pass
     assert received == ["LOOP_RESUMED"]
-    assert router.subscribers()[0].name.endswith(".handler")
 
-    (event,) = spread
-    for extra in ({"payload": {}}, {"source": "b"}):
+
+@threadless
+async def test_an_event_for_this_node_only_is_not_spread():
+    spread = []
+    async with EventRouter("a", "1", lambda: 1.0) as router:
+        router.spread = spread.append
+        router.publish("LOOP_RESUMED")
+        router.publish_here("LOOP_HALTED", {"reason": "smoke"})
+    assert [event.type.name for event in spread] == ["LOOP_RESUMED"]
+
+
+@pytest.mark.parametrize("extra", [{"payload": {}}, {"source": "b"}])
+@threadless
+async def test_a_complete_event_takes_no_further_payload_or_source(extra):
+    async with EventRouter("a", "1", lambda: 1.0) as router:
+        router.publish("LOOP_RESUMED")
+        (event,) = router.get_recent_events()
         with pytest.raises(InvalidArgumentError, match="already contains both"):
             router.publish(event, **extra)

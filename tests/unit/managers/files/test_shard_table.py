@@ -15,6 +15,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import QUARANTINE
 from tests.support.nodes.file_holder import GAME, advancing_clock, write_fake_shard
+from tests.support.system.threadless_loop import InlineExecutor
 
 
 @pytest.fixture
@@ -148,6 +149,7 @@ def test_a_failed_deletion_is_reported_for_a_while_or_until_one_succeeds(tmp_pat
     def refuse(_arrays):
         raise OSError("read-only")
 
+    monkeypatch.setattr(shard_table, "ThreadPoolExecutor", InlineExecutor)
     now = 5000.0
     put(NodeFolder(tmp_path), 1)
     table = ShardTable(NodeFolder(tmp_path), lambda: now)

@@ -42,7 +42,7 @@ def test_a_full_store_drops_a_job_that_ended_without_a_failure_first(tmp_path):
     store = LogTailStore(tmp_path, files_max=4)
     for fence, job in enumerate((lost, failed, active, cancelled, "new")):
         store.save(job, tail(fence), cluster.state.jobs)
-    assert store.load(cancelled) == []
+    assert [job for job in (lost, failed, active, cancelled, "new") if not store.load(job)] == [cancelled]
 
 
 def test_a_store_that_cannot_be_listed_or_pruned_is_an_error(tmp_path):

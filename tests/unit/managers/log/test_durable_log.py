@@ -4,6 +4,7 @@ import errno
 import fcntl
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -443,20 +444,21 @@ def test_half_written_files_are_deleted_at_the_start(tmp_path):
 
 
 def test_a_closed_log_leaves_no_file_open(tmp_path, monkeypatch):
-    handles = set()
-    real_open = os.open
+    opened_handles = []
+    closed_handles = []
 
-    def remember(*arguments: object) -> int:
-        handles.add(handle := real_open(*arguments))
-        return handle
+    def open_file(*arguments):
+        opened_handles.append(os.open(*arguments))
+        return opened_handles[-1]
 
-    with monkeypatch.context() as patch:
-        patch.setattr(os, "open", remember)
-        filled(tmp_path)
-    assert handles
-    for handle in handles:
-        with pytest.raises(OSError, match="Bad file descriptor"):
-            os.fstat(handle)
+    def close_file(handle):
+        os.close(handle)
+        closed_handles.append(handle)
+
+    monkeypatch.setattr("managers.log.disk.os", SimpleNamespace(**vars(os) | {"open": open_file, "close": close_file}))
+    filled(tmp_path)
+    assert opened_handles
+    assert sorted(closed_handles) == sorted(opened_handles)
 
 
 def test_nothing_is_taken_after_a_failed_write_that_cannot_be_undone(tmp_path, monkeypatch):

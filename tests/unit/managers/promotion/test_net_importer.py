@@ -321,12 +321,16 @@ async def test_a_net_that_old_members_cannot_read_needs_a_finalized_upgrade(read
 
 
 @threadless
-async def test_damaged_bundled_nets_huge_files_and_wrapped_downloads_are_refused(reader, folder, monkeypatch):
+async def test_a_damaged_bundled_net_calls_for_a_reinstallation(reader):
+    with pytest.raises(StorageError, match="reinstall"):
+        await reader.importer().register_bundled(KEY)
+
+
+@threadless
+async def test_wrapped_and_huge_downloads_are_refused(reader, folder, monkeypatch):
     folder.incoming_nets.mkdir()
     download = folder.incoming_nets / "x"
     download.write_text("wrapped")
-    with pytest.raises(StorageError, match="reinstall"):
-        await reader.importer().register_bundled(KEY)
     with pytest.raises(StorageError, match="only standard checkpoints"):
         await reader.importer().register(str(download), KEY)
     monkeypatch.setattr(net_importer, "SIZE_MAX", 1)

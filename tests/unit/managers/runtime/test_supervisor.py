@@ -383,9 +383,14 @@ async def test_a_restart_waits_for_dependencies_and_starts_with_a_fresh_progress
         assert (user.state, user.progress_age_s, user.stalled) == ("running", None, False)
         await asyncio.sleep(10)
         assert (changes[-1].name, changes[-1].stalled) == ("USER", True)
+    assert [status.state for status in changes if status.name == "USER"][-2:] == ["stopping", "stopped"]
+
+
+@threadless
+async def test_requests_are_refused_for_an_unknown_service_and_after_the_shutdown():
+    async with Supervisor([Service("USER", failing_once_after(900))], np.random.default_rng(0)) as supervisor:
         with pytest.raises(InvalidArgumentError, match="unknown service"):
             await supervisor.stop("TYPO")
-    assert [status.state for status in changes if status.name == "USER"][-2:] == ["stopping", "stopped"]
     with pytest.raises(PreconditionError, match="shutdown is in progress"):
         supervisor.start("USER")
 

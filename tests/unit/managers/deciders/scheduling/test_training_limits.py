@@ -112,4 +112,7 @@ def test_a_gpu_trains_only_on_a_credible_machine_with_cores(fields, count):
 def test_a_run_on_many_gpus_of_each_machine_gets_fewer_machines():
     state = make_state(make_member(gpus=1), *(make_member(node, gpus=4) for node in "bcdef"))
     assert [trainers_max(state, build_settings(), devices) for devices in (1, 4)] == [4, 1]
+
+
+def test_an_empty_cluster_is_planned_for_one_run():
     assert active_run_count(make_state(), build_settings(GAME, OTHER_GAME)) == 1

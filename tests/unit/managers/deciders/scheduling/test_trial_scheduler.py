@@ -80,6 +80,9 @@ def test_a_fraction_of_a_slot_is_saved_up_for_an_extra_trial(cores, took_s, save
 def test_experiments_together_leave_one_slot_to_the_loop():
     decision = decide(build_experiment(1, 0.25), build_experiment(2, 0.25), cores=2)
     assert [command.task.experiment for command in select_commands(decision, Enqueue)] == [1]
+
+
+def test_a_running_trial_counts_toward_the_share_of_its_experiment():
     assert len(select_commands(decide(build_experiment(), jobs=[make_job(make_trial(), "a")], cores=4), Enqueue)) == 1
 
 

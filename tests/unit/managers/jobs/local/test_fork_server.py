@@ -163,6 +163,7 @@ class FakePrctl:
 def prctl(monkeypatch):
     prctl = FakePrctl()
     monkeypatch.setattr(linux.LIBC, "prctl", prctl)
+    monkeypatch.setattr(linux, "_titles", [])
     return prctl
 
 

@@ -227,8 +227,11 @@ async def test_a_job_that_starts_while_the_launcher_closes_is_killed(system):
 
 
 @threadless
-async def test_a_cancelled_start_leaves_no_process(system):
-    launcher_module.threading.Thread = lambda target, args, **_: SimpleNamespace(start=lambda: target(*args))
+async def test_a_cancelled_start_leaves_no_process(system, monkeypatch):
+    def inline_thread(target, args, **_options):
+        return SimpleNamespace(start=lambda: target(*args))
+
+    monkeypatch.setattr(launcher_module, "threading", SimpleNamespace(Thread=inline_thread))
     async with system.launcher() as launcher:
         starting = asyncio.create_task(launcher.start(system.request()))
         await asyncio.sleep(0)

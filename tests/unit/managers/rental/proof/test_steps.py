@@ -5,9 +5,9 @@ import pytest
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import RentalEnd, RentalEndCause
 from managers.rental.proof.steps import advance_proofs
-from managers.state.records.jobs import Job, JobStatus
 from ringrift_core.config.rental_section import RentalSettings
 from tests.support.builders.cluster_state import training
+from tests.unit.managers.deciders.snapshots import make_job
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_proof, build_rental
 
 
@@ -17,8 +17,7 @@ def poll(proof, *rentals, jobs=(), work="selfplay", **fields):
 
 
 def build_job(status, node="owner", **fields):
-    times = {"queued_at": NOW - 10, "ended_at": NOW - 10}
-    return Job.model_construct(id="training-1", task=training(), status=JobStatus(status), node=node, **times | fields)
+    return make_job(training(), node, ago_s=10, status=status, **{"ended_at": NOW - 10} | fields)
 
 
 @pytest.mark.parametrize(
