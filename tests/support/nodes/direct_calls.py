@@ -1,10 +1,9 @@
-"""Calls HTTP handlers without sockets or threads, in virtual time."""
+"""Calls HTTP handlers without sockets."""
 
 import asyncio
 import json
 import re
-from contextlib import asynccontextmanager
-from functools import wraps
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
 from yarl import URL
@@ -15,43 +14,19 @@ from p2p.auth.principals import Principal
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.registry.checkpoint_import import AdmittedNet
 from tests.support.nodes.fake_facade import SETTINGS, FakeFacade
-from tests.support.system.virtual_time import VirtualLoop
-
-
-class InlineLoop(VirtualLoop):
-    """Does the work of threads at once, so that no timeout can overtake it."""
-
-    def run_in_executor(self, _executor, work, *arguments):
-        async def run():
-            return work(*arguments)
-
-        return self.create_task(run())
-
-
-def in_virtual_time(test):
-    """Turn an async test into a plain one."""
-
-    @wraps(test)
-    def run(*arguments, **fixtures):
-        with asyncio.Runner(loop_factory=InlineLoop) as runner:
-            return runner.run(test(*arguments, **fixtures))
-
-    return run
-
-
-def now():
-    return asyncio.get_running_loop().time()
 
 
 @asynccontextmanager
 async def in_background(work):
+    """Run `work` until the block ends, and raise its error if it has failed."""
     task = asyncio.ensure_future(work)
     await asyncio.sleep(0)
     try:
         yield task
     finally:
         task.cancel()
-        await asyncio.wait({task})
+        with suppress(asyncio.CancelledError):
+            await task
 
 
 class FakeRequest(dict):

@@ -11,9 +11,11 @@ from functools import cache
 from subprocess import CompletedProcess
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from managers.audit.shard_acceptance import HEURISTIC_V1_DIGEST
+from managers.deciders.audit.schedule import AuditSchedule
 from managers.files.file_ref import FileRef
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
@@ -22,6 +24,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import ReportSelfplayCount, TakeRole
 from managers.state.records.learners import SelfplayCount
 from managers.state.records.members import LEADER
+from p2p.exchange.audits import audit_dispatcher
 from p2p.exchange.context import current_leader
 from p2p.exchange.manifests import NET_CHUNK_BYTES, ChunkDigestList, ManifestPage, compute_root_digest
 from p2p.exchange.shard_reader import ShardReaderProcess
@@ -346,6 +349,7 @@ def build_node(tmp_path, monkeypatch):
         monkeypatch.setattr(f"{module}.ThreadPoolExecutor", InlineExecutor)
         monkeypatch.setattr(f"{module}.CONFIG_KEYS", (GAME, OTHER_GAME))
     monkeypatch.setattr("managers.files.scanned_folder.SCAN_S", float("inf"))  # tests outrun the times of folders
+    monkeypatch.setattr(audit_dispatcher, "AuditSchedule", lambda _rng: AuditSchedule(np.random.default_rng(1)))
     monkeypatch.setattr("os.fsync", lambda _handle: None)
     for reader in ("read_match", "read_gauntlet"):
         monkeypatch.setattr(f"p2p.exchange.transfer.download_installer.{reader}", _read_fake_result)

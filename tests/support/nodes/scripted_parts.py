@@ -8,35 +8,23 @@ from functools import wraps
 import pytest
 
 from ringrift_core.errors import StorageError
-from tests.support.system.virtual_time import run_virtual
+from tests.support.system.threadless_loop import threadless
 
 START_S = 1000.0  # `time.monotonic()` at the start, so that a duration differs from a reading
-LIMIT_S = 3000.0
 
 
-def on_virtual_time(test):
-    """Run an async test on virtual time, which `time.monotonic` follows. Work for threads runs inline."""
+def threadless_with_monotonic(test):
+    """Like `threadless`, for code that reads `time.monotonic` itself: that follows the virtual time."""
 
-    async def run_inline(function, *arguments, **options):
-        return function(*arguments, **options)
-
-    async def run_with_patches(arguments):
+    @threadless
+    @wraps(test)
+    async def run(**fixtures):
         loop = asyncio.get_running_loop()
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(time, "monotonic", lambda: START_S + loop.time())
-            patch.setattr(asyncio, "to_thread", run_inline)
-            async with asyncio.timeout(LIMIT_S):
-                await test(**arguments)
-
-    @wraps(test)
-    def run(**arguments):
-        run_virtual(run_with_patches(arguments))
+            await test(**fixtures)
 
     return run
-
-
-def elapsed_s():
-    return asyncio.get_running_loop().time()
 
 
 def call_later(delay_s, function, *arguments):

@@ -28,8 +28,9 @@ from p2p.transport.request_source import ConnectionLocality
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.socket_path import make_socket_path, write_socket_record
-from tests.support.nodes.direct_calls import FakeRequest, in_virtual_time
+from tests.support.nodes.direct_calls import FakeRequest
 from tests.support.nodes.guarded_node import bearer_header
+from tests.support.system.threadless_loop import threadless
 
 ADMIN = "admin-token-of-a-test"
 CLUSTER = "cluster-token-of-a-test"
@@ -349,7 +350,7 @@ class TokenlessNode:
         )
 
 
-@in_virtual_time
+@threadless
 async def test_a_sessions_token_goes_to_the_leader_and_only_errors_are_rewritten_as_errors(monkeypatch):
     node = TokenlessNode(monkeypatch)
     grant = AccessGrant(Principal.ADMIN, token=SecretToken("the-token-of-a-session", "a test"))
@@ -371,7 +372,7 @@ async def test_a_sessions_token_goes_to_the_leader_and_only_errors_are_rewritten
         ({}, {}, "busy"),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_a_request_that_cannot_go_to_the_leader_gets_the_first_reason(monkeypatch, changes, caller, code):
     monkeypatch.setattr(leader_forwarder, "CONCURRENT_MAX", 0)
     node = TokenlessNode(monkeypatch)

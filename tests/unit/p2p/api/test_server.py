@@ -37,10 +37,10 @@ from p2p.transport.socket_path import (
 from p2p.transport.tls.contexts import create_server_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import InvariantError, StorageError
-from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 from tests.support.system.certificates import write_certificate
 from tests.support.system.ports import free_ports
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.waiting import DEADLINE_S
 
 
@@ -321,7 +321,7 @@ def test_a_bind_error_has_a_short_reason(error, reason):
 
 
 @pytest.mark.usefixtures("runtime")
-@in_virtual_time
+@threadless
 async def test_only_the_main_port_takes_voters_and_relayed_connections(tmp_path, monkeypatch):
     ports = {}
     closed = []
@@ -336,6 +336,7 @@ async def test_only_the_main_port_takes_voters_and_relayed_connections(tmp_path,
         closed.append("streams")
 
     monkeypatch.setattr(api_server, "ConnectionAcceptor", acceptor)
+    monkeypatch.setattr(api_server, "raise_open_file_limit", lambda: None)
     main, health = free_ports(2)
     deps = replace(
         build_server_parts(FakeFacade()),

@@ -12,8 +12,8 @@ from p2p.auth.access_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_v
 from p2p.auth.principals import Principal
 from p2p.transport.server.connection_slots import ConnectionLimits
 from tests.support.builders.cluster_state import StateBuilder, single_node
-from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.guarded_node import ADMIN_TOKEN, GUEST, bearer_header, build_credentials, guarded_node
+from tests.support.system.threadless_loop import threadless
 
 FAR = {"Via": "1.1 x"}  # as from another machine
 
@@ -97,7 +97,7 @@ async def set_admin_token(cluster, token):
 
 
 @pytest.mark.usefixtures("hashed")
-@in_virtual_time
+@threadless
 async def test_the_clusters_admin_token_works_on_own_nodes_until_it_is_replaced():
     cluster = single_node()
     cluster.join(GUEST)
@@ -109,7 +109,7 @@ async def test_the_clusters_admin_token_works_on_own_nodes_until_it_is_replaced(
     assert not grant.is_valid()
 
 
-@in_virtual_time
+@threadless
 async def test_valid_tokens_are_hashed_once_and_wrong_ones_are_not_remembered(hashed):
     wrong = "a-mistyped-admin-token"
     cluster = single_node()

@@ -19,8 +19,8 @@ from p2p.membership.addresses.dial_back import DialBackService, is_member_at_add
 from p2p.membership.join.client import KeyProofClient, KeyProofRequest, PeerError
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.support.builders.cluster_state import origin_from_name
-from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.waiting import DEADLINE_S
 
 GUEST = "guest.0123abcd"
@@ -197,7 +197,7 @@ class ScriptedProofs:
         return self.tries
 
 
-@in_virtual_time
+@threadless
 async def test_the_pause_doubles_after_each_failure_and_a_new_session_ends_it():
     proofs = ScriptedProofs()
     assert [await proofs.count_tries("a", after_s=0.5) for _ in range(8)] == [1, 1, 0, 1, 0, 0, 0, 1]
@@ -205,7 +205,7 @@ async def test_the_pause_doubles_after_each_failure_and_a_new_session_ends_it():
     assert await proofs.count_tries("aa") == 1
 
 
-@in_virtual_time
+@threadless
 async def test_only_failures_use_up_the_budget_which_regains_one_try_per_longest_pause():
     proofs = ScriptedProofs(peers=["p"])
     proofs.is_there = True
@@ -217,14 +217,14 @@ async def test_only_failures_use_up_the_budget_which_regains_one_try_per_longest
     assert await proofs.count_tries("xyz", after_s=30) == 1
 
 
-@in_virtual_time
+@threadless
 async def test_a_guests_first_try_is_delayed_and_naming_a_configured_peer_gains_it_nothing():
     addresses = "0123456789"
     proofs = ScriptedProofs(is_guest=True, peers=list(addresses))
     assert [await proofs.count_tries(addresses, after_s=0.5) for _ in range(3)] == [0, 0, address_verifier.TRIES_MAX]
 
 
-@in_virtual_time
+@threadless
 async def test_a_proven_address_gets_a_limited_number_of_tries_without_pauses():
     proofs = ScriptedProofs()
     await proofs.count_tries("a")
@@ -235,7 +235,7 @@ async def test_a_proven_address_gets_a_limited_number_of_tries_without_pauses():
     assert await proofs.count_tries("a" * 20) == address_verifier.TRIES_MAX
 
 
-@in_virtual_time
+@threadless
 async def test_the_least_recently_used_proof_is_forgotten(monkeypatch):
     monkeypatch.setattr(address_verifier, "ADDRESSES_MAX", 2)
     proofs = ScriptedProofs()

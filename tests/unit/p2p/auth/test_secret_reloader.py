@@ -6,7 +6,7 @@ import pytest
 
 from p2p.auth.secret_reloader import POLL_S, STALLED_S, SecretReloader
 from ringrift_core.config.environment import ConfigError
-from tests.support.nodes.direct_calls import in_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 
 class WatchedSecret:
@@ -69,7 +69,7 @@ def test_a_slow_poll_is_reported_while_it_lasts(tmp_path):
     assert (reports, secret.reasons()) == ([[], ["TimedOut"]], [])
 
 
-@in_virtual_time
+@threadless
 async def test_a_requested_reload_happens_at_once_and_only_once(tmp_path):
     secret = WatchedSecret(tmp_path)
     async with secret.reloader.poll_in_background():

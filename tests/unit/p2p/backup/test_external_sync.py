@@ -17,8 +17,9 @@ from managers.state.records.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
 from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
 from tests.support.builders.cluster_state import StateBuilder
-from tests.support.nodes.direct_calls import in_background, in_virtual_time, now
+from tests.support.nodes.direct_calls import in_background
 from tests.support.system.io_errors import unreadable
+from tests.support.system.threadless_loop import loop_time, threadless
 
 WRITER = 'printf x >> "$2/backup.json"'
 
@@ -161,11 +162,12 @@ class SlowChild:
         await asyncio.Event().wait()
 
     def kill(self):
-        self.killed_at = now()
+        self.killed_at = loop_time()
 
 
-@in_virtual_time
+@threadless
 async def test_a_slow_copy_keeps_its_role_and_is_killed_only_after_its_progress_ends(node, monkeypatch):
+    tasks_before = asyncio.all_tasks()
     child = SlowChild()
     holders = []
 
@@ -181,12 +183,13 @@ async def test_a_slow_copy_keeps_its_role_and_is_killed_only_after_its_progress_
     assert 130 <= child.killed_at <= 140
     assert len(set(filter(None, holders))) > 1, "the lease is renewed"
     assert node.sync.service.progress_s > external_sync.POLL_S
-    assert len(asyncio.all_tasks()) == 1
+    assert asyncio.all_tasks() == tasks_before
 
 
 def test_the_deadline_grows_only_while_a_known_drive_is_disconnected(tmp_path, monkeypatch):
     node = Node(tmp_path, monkeypatch, hours=6)
     node.head.touch()
+    os.utime(node.head, (node.now - 1, node.now - 1))
     node.poll()
     (duty,) = node.duties.statuses
     assert (duty.deadline_s, duty.last_success_at) == (7 * HOUR_S + 60, node.head.stat().st_mtime)

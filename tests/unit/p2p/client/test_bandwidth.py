@@ -11,8 +11,8 @@ import pytest
 from p2p.client import BandwidthCoordinatedRsync, TransferPriority, bandwidth, get_bandwidth_manager
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
-from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.system.skips import SYSTEM_PACKAGES
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.waiting import DEADLINE_S, wait_until
 
 
@@ -141,7 +141,7 @@ def test_a_lone_rsync_uses_the_total_and_resumes_at_its_share_when_another_start
     assert target.read_bytes() == source.read_bytes()
 
 
-@in_virtual_time
+@threadless
 async def test_a_slot_counts_down_and_loses_its_bandwidth_when_it_expires():
     manager = BandwidthManager(100, asyncio.get_running_loop().time)
     async with manager.allocate("a") as first:
@@ -155,7 +155,7 @@ async def test_a_slot_counts_down_and_loses_its_bandwidth_when_it_expires():
 
 
 @pytest.mark.parametrize(("running", "lowered_mbit"), [(bandwidth.TRANSFERS_MAX, 0), (1, 1)])
-@in_virtual_time
+@threadless
 async def test_a_transfer_waits_while_slots_or_bandwidth_are_used_up(running, lowered_mbit):
     manager = BandwidthManager(100)
     async with AsyncExitStack() as stack:

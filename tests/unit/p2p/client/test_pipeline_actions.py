@@ -9,8 +9,8 @@ import pytest
 from p2p.client import orchestrator, pipeline_actions, sync_facade
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import GAME
-from tests.support.nodes.direct_calls import in_virtual_time, now
 from tests.support.nodes.scripted_client import ScriptedClient, job_response
+from tests.support.system.threadless_loop import loop_time, threadless
 
 
 @pytest.fixture
@@ -22,11 +22,11 @@ def node(monkeypatch):
 
 
 def clock():
-    return 100 + now()
+    return 100 + loop_time()
 
 
 @pytest.mark.parametrize(("problems", "error"), [([], None), (["a", "b"], "a; b")])
-@in_virtual_time
+@threadless
 async def test_an_export_succeeds_only_without_problems(node, problems, error):
     node.responses["POST /admin/export"] = [
         {"output_path": "out", "shards": 1, "games": 1, "samples": 1, "problems": problems}
@@ -35,14 +35,14 @@ async def test_an_export_succeeds_only_without_problems(node, problems, error):
     assert (step.success, step.error, step.duration_seconds) == (error is None, error, 0)
 
 
-@in_virtual_time
+@threadless
 async def test_an_unfinished_sync_is_a_failure(node):
     node.responses["POST /admin/sync"] = [{"done": False, "files": 0, "nodes": [], "problems": []}]
     step = await pipeline_actions.trigger_data_sync("hex8", 2, monotonic=clock)
     assert (step.success, step.error, step.duration_seconds) == (False, "the node is still fetching files", 0)
 
 
-@in_virtual_time
+@threadless
 async def test_training_is_polled_at_intervals(node):
     node.responses["POST /admin/train"] = [{"job": "j1"}]
     node.responses["GET /jobs/j1"] = [job_response(), job_response(ended_at=2, status="succeeded")]
@@ -71,7 +71,7 @@ class FakeProcess:
         self.returncode = -15
 
 
-@in_virtual_time
+@threadless
 async def test_an_evaluation_uses_the_folder_of_the_node_in_this_process(monkeypatch):
     process = FakeProcess(monkeypatch, json.dumps({"game": GAME, "promoted": False, "passed": True}).encode())
     monkeypatch.setattr(pipeline_actions, "get_in_process_node", lambda: SimpleNamespace(folder="data"))
@@ -81,14 +81,14 @@ async def test_an_evaluation_uses_the_folder_of_the_node_in_this_process(monkeyp
 
 
 @pytest.mark.parametrize(("stderr", "message"), [(b"loading\nno such net\n", "^no such net$"), (b"", "exit code 3")])
-@in_virtual_time
+@threadless
 async def test_an_evaluation_without_a_result_raises_its_last_line(monkeypatch, stderr, message):
     FakeProcess(monkeypatch, stderr=stderr)
     with pytest.raises(RingriftError, match=message):
         await pipeline_actions.trigger_evaluation("a.pth", "hex8", 2)
 
 
-@in_virtual_time
+@threadless
 async def test_a_cancelled_evaluation_ends_its_process(monkeypatch):
     process = FakeProcess(monkeypatch)
     with pytest.raises(TimeoutError):

@@ -8,8 +8,8 @@ from p2p.client.promotion_client import FAILED_POLLS_MAX, POLL_S, PromotionClien
 from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import GAME, KEY, A
-from tests.support.nodes.direct_calls import in_virtual_time, now
 from tests.support.nodes.scripted_client import ScriptedClient
+from tests.support.system.threadless_loop import loop_time, threadless
 
 REQUEST = PromotionRequest.from_key(KEY, "a.pth")
 
@@ -29,20 +29,20 @@ def connect(responses, *, is_local=False):
         (NodeRefusal("forbidden", 403), False, "forbidden", 1),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_only_errors_that_may_pass_are_retried(error, is_local, message, polls):
     responses = {"POST /admin/promote": [{"number": 1, "request": REQUEST}], "GET /admin/promote/1": [error]}
     messages = []
     with pytest.raises(RingriftError, match=message):
         await connect(responses, is_local=is_local).promote(REQUEST, messages.append)
-    assert now() == polls * POLL_S
+    assert loop_time() == polls * POLL_S
     assert "request 1" in messages[0]
 
 
 @pytest.mark.parametrize(
     ("number", "message"), [(1, "submitted again"), (ticket_number(A), "neither a result nor an error")]
 )
-@in_virtual_time
+@threadless
 async def test_a_ticket_with_another_path_counts_only_if_its_number_identifies_the_net(number, message):
     waiting = {"number": number, "request": REQUEST}
     done = waiting | {"progress": "done"}
@@ -57,11 +57,11 @@ async def test_a_ticket_with_another_path_counts_only_if_its_number_identifies_t
 @pytest.mark.parametrize(
     ("alive", "waited_s", "text"), [(["n2"], 3, "within 3 s on n2"), ([], 0, "on nodes that are not responding: n2")]
 )
-@in_virtual_time
+@threadless
 async def test_only_live_nodes_get_time_to_install_a_champion(alive, waited_s, text):
     responses = {
         "POST /admin/distribute-model": [{"game": GAME, "sha256": A, "nodes": ["n1"], "missing": ["n2"]}],
         "GET /status": [{"node_id": "n1", "alive_peers": alive}],
     }
     assert await connect(responses).wait_until_installed(KEY, A, 3) == f"installed on n1; not installed {text}"
-    assert now() == waited_s
+    assert loop_time() == waited_s

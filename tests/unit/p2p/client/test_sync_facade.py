@@ -4,8 +4,8 @@ import pytest
 
 from p2p.client import sync_facade
 from ringrift_core.errors import RulesError
-from tests.support.nodes.direct_calls import in_virtual_time
 from tests.support.nodes.scripted_client import ScriptedClient
+from tests.support.system.threadless_loop import threadless
 
 
 @pytest.fixture(autouse=True)
@@ -25,13 +25,13 @@ def node(monkeypatch):
         ("sync_models", [None, "broadcast"]),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_invalid_arguments_are_refused(method, arguments):
     with pytest.raises(RulesError):
         await getattr(sync_facade.SyncFacade(), method)(*arguments)
 
 
-@in_virtual_time
+@threadless
 async def test_a_strategy_is_set_for_the_cluster_or_for_one_net(node):
     node.responses = {
         "POST /admin/config": [{"changed": True, "revision": 2, "dry_run": False, "changes": []}],

@@ -61,12 +61,17 @@ def test_the_net_that_played_a_shard_is_fetched_for_its_audit(build_node):
     assert Path(node.run(node.files.fetch_shard_player_net(manifest))).read_bytes() == NET.content
 
 
-def test_guests_count_as_spot_nodes_and_shards_are_matched_against_the_present_jobs(build_node):
+def test_guests_count_as_spot_nodes(build_node):
+    node = build_node("a", INVITED)
+    node.cluster.join("b", spot=True)
+    assert node.files.live_nodes().spot == {"b", INVITED}
+
+
+def test_shards_are_matched_against_the_present_jobs(build_node):
     node = build_node("a", INVITED)
     before = node.files.requested_selfplay()
     assert node.files.requested_selfplay() is before
-    node.cluster.join("b", spot=True)
-    assert node.files.live_nodes().spot == {"b", INVITED}
+    node.cluster.join("b")
     assert node.files.requested_selfplay().state is node.state
 
 

@@ -25,11 +25,7 @@ def processes(monkeypatch):
         assert process.returncode is None, "the id of an ended process may belong to another one"
         process.exit(-signal.SIGKILL)
 
-    async def run_inline(function, *arguments):
-        return function(*arguments)
-
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start)
-    monkeypatch.setattr(asyncio, "to_thread", run_inline)  # virtual time would not wait for a thread
     for module in (child_process, watchdog):
         monkeypatch.setattr(module, "kill_process_tree", kill)
     return started

@@ -38,16 +38,6 @@ class FakeProcess:
         return self.returncode
 
 
-class RecordingDisplay:
-    def __init__(self):
-        self.messages = []
-        self.outcomes = []
-        self.views = []
-        self.show_message = self.messages.append
-        self.show_outcome = self.outcomes.append
-        self.show_status = self.views.append
-
-
 def loop_monotonic():
     """The loop's time, with an arbitrary origin as in `time.monotonic`."""
     return 5000.0 + asyncio.get_running_loop().time()

@@ -17,8 +17,9 @@ from ringrift_core.config.node_section import NodeSettings
 from tests.support.builders.champion_ratings import RESULT, build_status, rate_champion
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, single_node
 from tests.support.builders.statuses import PLAIN
-from tests.support.system.virtual_time import run_virtual
-from tests.unit.p2p.local_cluster.fake_processes import RecordingDisplay, loop_monotonic
+from tests.support.nodes.scripted_parts import RecordingDisplay
+from tests.support.system.threadless_loop import run_threadless
+from tests.unit.p2p.local_cluster.fake_processes import loop_monotonic
 
 DRAIN_S = 20
 
@@ -46,16 +47,17 @@ class ClusterHarness(RecordingDisplay):
         )
 
         async def main():
+            tasks_before = asyncio.all_tasks()
             self.cluster = LocalCluster(spec, self, self)
             task = asyncio.create_task(self.cluster.run(self.stop))
             await asyncio.sleep(2.5)
             if scenario is not None:
                 await scenario()
             result = await asyncio.wait_for(task, 60)
-            assert asyncio.all_tasks() == {asyncio.current_task()}
+            assert asyncio.all_tasks() == tasks_before
             return result
 
-        return run_virtual(main())
+        return run_threadless(main())
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def test_the_time_limit_is_a_failure_only_if_a_champion_was_wanted(harness, proc
     assert (bool(result.view.goal), result.view.ready, result.view.kernels) == (has_goal, "", "")
     assert harness.messages == [f"0.05 minutes have passed{missing}; stopping"]
     assert harness.outcomes == [outcome]
-    assert [node.process for node in harness.views[-1].nodes] == ["running", "running"]
+    assert [node.process for node in harness.statuses[-1].nodes] == ["running", "running"]
     assert [(process.command[-1], process.returncode) for process in processes] == [("node-1", 0), ("node-2", 0)]
 
 
@@ -167,7 +169,7 @@ def test_the_compiler_is_shown_while_it_runs_and_its_failure_does_not_end_the_cl
     harness, processes, tmp_path, code
 ):
     async def scenario():
-        assert "compiling" in harness.views[-1].kernels
+        assert "compiling" in harness.statuses[-1].kernels
         processes[2].exit(code, b"no space")
 
     result = harness.run(scenario, minutes=0.05, kernels_log=tmp_path / "kernels.log")

@@ -10,8 +10,9 @@ import pytest
 from p2p.local_cluster import watchdog
 from p2p.local_cluster.watchdog import SETTLED_S, WatchdogTimeouts, run_with_watchdog
 from p2p.node.shutdown_signals import ShutdownState
-from tests.support.system.virtual_time import run_virtual
-from tests.unit.p2p.local_cluster.fake_processes import RecordingDisplay, loop_monotonic
+from tests.support.nodes.scripted_parts import RecordingDisplay
+from tests.support.system.threadless_loop import run_threadless
+from tests.unit.p2p.local_cluster.fake_processes import loop_monotonic
 
 TIMEOUTS = WatchdogTimeouts(start_s=1000, silent_s=20, grace_s=30)
 
@@ -28,15 +29,16 @@ class Guard(RecordingDisplay):
         """Play a scenario from second 10 on, and return the watchdog's exit code."""
 
         async def main():
+            tasks_before = asyncio.all_tasks()
             task = asyncio.create_task(run_with_watchdog(["--spot"], {"HOME": "/home"}, self, timeouts))
             await asyncio.sleep(10)
             await scenario()
             code = await asyncio.wait_for(task, 100)
             await asyncio.sleep(1)
-            assert asyncio.all_tasks() == {asyncio.current_task()}
+            assert asyncio.all_tasks() == tasks_before
             return code
 
-        return run_virtual(main())
+        return run_threadless(main())
 
 
 @pytest.fixture

@@ -12,7 +12,8 @@ from p2p.auth.token_credentials import Credentials, SecretToken
 from p2p.membership.admin_token import AdminTokenSync
 from tests.support.builders.cluster_state import A, B, StateBuilder
 from tests.support.nodes.lone_node import StubNode
-from tests.support.nodes.scripted_parts import on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services
+from tests.support.system.threadless_loop import threadless
 
 OLD, NEW, OTHER = "old-admin-token-of-a-test", "new-admin-token-of-a-test", "token-of-another-machine"
 
@@ -116,7 +117,7 @@ def test_the_token_changes_with_the_node_that_has_set_it():
         ("removed", B, "voter", (A, "removed")),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_only_its_voting_holder_or_else_the_leader_replaces_the_token(holder, own, role, expected):
     node = StateBuilder()
     for name in ("a", "b", "removed"):

@@ -23,7 +23,8 @@ from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
-from tests.support.nodes.scripted_parts import MemoryStore, on_virtual_time
+from tests.support.nodes.scripted_parts import MemoryStore
+from tests.support.system.threadless_loop import threadless
 
 
 def test_a_voter_tells_its_node_when_it_may_lead_which_no_change_of_the_state_does(tmp_path: Path):
@@ -90,7 +91,7 @@ def test_a_node_without_raft_closes_raft_connections():
         assert connection.fileno() == -1
 
 
-@on_virtual_time
+@threadless
 async def test_only_a_join_makes_both_clients_forget_the_failures_of_a_node():
     link = build_link()
     forgiven = []

@@ -13,7 +13,8 @@ from p2p.node.foreground_rental import DESTROY_NOW_S, REPORT_S, accompany_rental
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.errors import StorageError
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import RecordingDisplay, call_later, elapsed_s, on_virtual_time
+from tests.support.nodes.scripted_parts import RecordingDisplay, call_later
+from tests.support.system.threadless_loop import loop_time, threadless
 
 SETTINGS = build_settings(rental={"drain_minutes": 2, "lag_seconds": 30})
 MACHINE = Rental(name="rr-1", provider="fake", offered=1, phase=RentalPhase.JOINED, since=1, planned_at=1)
@@ -57,7 +58,7 @@ class FakeRenting:
         elif self.is_provider_down:
             raise StorageError("no response")
         else:
-            self.destroyed_at = elapsed_s()
+            self.destroyed_at = loop_time()
             unlisted = MACHINE.model_copy(update={"phase": RentalPhase.ENDING, "absent_at": 1.0})
             self.ledger = self.ledger.with_rentals(unlisted)
 
@@ -85,15 +86,15 @@ def renting():
     return FakeRenting()
 
 
-@on_virtual_time
+@threadless
 async def test_a_node_without_a_provider_key_only_waits_for_its_signal(renting):
     renting.has_provider_key = False
     renting.signal_at(signal.SIGINT, 7)
     assert await renting.accompany(5) == []
-    assert (elapsed_s(), renting.budgets, renting.ledger.is_closed) == (7, [], False)
+    assert (loop_time(), renting.budgets, renting.ledger.is_closed) == (7, [], False)
 
 
-@on_virtual_time
+@threadless
 async def test_the_budget_is_retried_with_one_warning_and_sigterm_keeps_the_rental(renting):
     renting.is_disk_full = True
     call_later(2.5 * REPORT_S, setattr, renting, "is_disk_full", False)
@@ -102,7 +103,7 @@ async def test_the_budget_is_retried_with_one_warning_and_sigterm_keeps_the_rent
     assert (renting.budgets, renting.ledger.is_closed, renting.destroyed_at) == ([5], False, None)
 
 
-@on_virtual_time
+@threadless
 async def test_the_rental_of_another_node_is_neither_funded_nor_ended(renting):
     renting.other_renting_node = "b"
     renting.signal_at(signal.SIGINT, 1)
@@ -112,7 +113,7 @@ async def test_the_rental_of_another_node_is_neither_funded_nor_ended(renting):
     assert (renting.budgets, renting.ledger.is_closed) == ([], False)
 
 
-@on_virtual_time
+@threadless
 async def test_a_rental_that_ends_by_itself_is_reported_once_with_its_own_cost(renting):
     call_later(1, renting.end)
     call_later(2.5 * REPORT_S, renting.release_machine)
@@ -124,7 +125,7 @@ async def test_a_rental_that_ends_by_itself_is_reported_once_with_its_own_cost(r
 
 
 @pytest.mark.parametrize(("number", "renter"), [(signal.SIGINT, "running"), (signal.SIGHUP, None)])
-@on_virtual_time
+@threadless
 async def test_leaving_the_terminal_closes_the_rental_and_lets_the_machines_drain(renting, number, renter):
     renting.renter = renter
     renting.signal_at(number, 1)
@@ -132,11 +133,11 @@ async def test_leaving_the_terminal_closes_the_rental_and_lets_the_machines_drai
     draining, ended = await renting.accompany()
     assert "up to 2 minutes" in draining
     assert "interrupted; no machines are left" in ended
-    assert (elapsed_s(), renting.ledger.is_closed, renting.destroyed_at) == (10, True, None)
+    assert (loop_time(), renting.ledger.is_closed, renting.destroyed_at) == (10, True, None)
 
 
 @pytest.mark.parametrize(("renter", "is_closed"), [("running", True), (None, False)])
-@on_virtual_time
+@threadless
 async def test_without_machines_only_a_running_renter_is_closed(renting, renter, is_closed):
     renting.renter = renter
     renting.is_trial = True
@@ -146,7 +147,7 @@ async def test_without_machines_only_a_running_renter_is_closed(renting, renter,
     assert renting.ledger.is_closed == is_closed
 
 
-@on_virtual_time
+@threadless
 async def test_machines_that_do_not_drain_in_time_are_destroyed(renting):
     renting.signal_at(signal.SIGINT, 1)
     messages = await renting.accompany()
@@ -155,34 +156,34 @@ async def test_machines_that_do_not_drain_in_time_are_destroyed(renting):
 
 
 @pytest.mark.parametrize(("renter", "destroyed_at"), [("running", 3), (None, None)])
-@on_virtual_time
+@threadless
 async def test_a_second_signal_makes_a_renter_destroy_the_machines_even_on_a_full_disk(renting, renter, destroyed_at):
     renting.renter = renter
     renting.is_disk_full = True
     renting.signal_at(signal.SIGINT, 1, 2.5)
     assert "warning: could not record the end of the rental: disk full" in await renting.accompany()
     assert renting.destroyed_at == destroyed_at
-    assert elapsed_s() < DESTROY_NOW_S
+    assert loop_time() < DESTROY_NOW_S
 
 
-@on_virtual_time
+@threadless
 async def test_destroying_is_retried_for_a_limited_time(renting):
     renting.is_provider_down = True
     renting.signal_at(signal.SIGINT, 1, 2.5)
     await renting.accompany()
-    assert elapsed_s() == 3 + DESTROY_NOW_S
+    assert loop_time() == 3 + DESTROY_NOW_S
 
 
-@on_virtual_time
+@threadless
 async def test_a_trial_shows_its_progress_and_returns_when_it_is_over(renting):
     renting.release_machine()
     call_later(1.5 * REPORT_S, renting.end)
     await accompany_trial(renting.node, renting.stop, renting.display, request=TRIAL)
     assert renting.display.messages[0] == "no machine is rented yet: no offer"
-    assert (elapsed_s(), renting.ledger.is_closed) == (2 * REPORT_S, True)
+    assert (loop_time(), renting.ledger.is_closed) == (2 * REPORT_S, True)
 
 
-@on_virtual_time
+@threadless
 async def test_sigterm_ends_a_trial(renting):
     renting.signal_at(signal.SIGTERM, 1, 2.5)
     await accompany_trial(renting.node, renting.stop, renting.display, request=TRIAL)

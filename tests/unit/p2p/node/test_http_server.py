@@ -21,8 +21,9 @@ from p2p.transport.client.errors import RequestError
 from p2p.transport.tls.pin_file import load_pins
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.in_process_mesh import node_key
-from tests.support.nodes.scripted_parts import MemoryStore, RecordingDisplay, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import MemoryStore, RecordingDisplay, run_services
 from tests.support.nodes.unstarted_node import unstarted_node
+from tests.support.system.threadless_loop import threadless
 
 REFUSED = Condition(type=ConditionType.PEER_MISCONFIGURED, message="the certificate is refused")
 
@@ -37,7 +38,7 @@ async def join(node, name, **fields):
     assert (await node.local.write(record)).accepted
 
 
-@on_virtual_time
+@threadless
 async def test_a_certificate_must_cover_the_published_hosts_once_there_are_other_own_nodes(settings):
     tls_files = SimpleNamespace(chain=(), refusal_conditions=lambda _node: [REFUSED])
     access = replace(load_listener_security(settings.node, {}), tls_files=tls_files)
@@ -51,7 +52,7 @@ async def test_a_certificate_must_cover_the_published_hosts_once_there_are_other
         assert tls_files.published_hosts() == ("a",)
 
 
-@on_virtual_time
+@threadless
 async def test_a_node_is_ready_once_it_has_applied_its_own_join_and_while_it_is_healthy(settings):
     health = SimpleNamespace(reasons=())
     async with unstarted_node(settings) as node:
@@ -70,7 +71,7 @@ async def test_a_node_is_ready_once_it_has_applied_its_own_join_and_while_it_is_
             await ready(None)
 
 
-@on_virtual_time
+@threadless
 async def test_contacts_pins_and_the_schema_are_saved_for_the_next_start_only_when_they_change(settings):
     store = MemoryStore()
     async with unstarted_node(settings) as node:
@@ -121,7 +122,7 @@ def test_a_serving_node_shows_warnings_a_halt_outcomes_and_its_status(settings, 
     assert REFUSED.message in [condition.message for condition in status.conditions]
 
 
-@on_virtual_time
+@threadless
 async def test_the_logs_of_jobs_hide_the_tokens_of_their_node(settings):
     token = "the-admin-token-of-a-test"
     access = load_listener_security(settings.node, {"RINGRIFT_ADMIN_TOKEN": token})

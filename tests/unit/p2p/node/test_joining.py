@@ -19,7 +19,8 @@ from p2p.node.joining import JoinContext, build_own_member_record, connect_to_cl
 from ringrift_core.config.environment import ConfigError
 from tests.support.builders.settings import build_settings
 from tests.support.nodes.in_process_mesh import CLUSTER, node_key
-from tests.support.nodes.scripted_parts import MemoryStore, elapsed_s, on_virtual_time
+from tests.support.nodes.scripted_parts import MemoryStore
+from tests.support.system.threadless_loop import loop_time, threadless
 
 CONTACTS = (NodeContact(node="b", address="b:1"),)
 
@@ -80,7 +81,7 @@ def test_a_node_with_its_own_log_does_not_join(startup, file, is_new):
         ({"non_voter": True}, True, (False, False, NodeTrustOrigin.INVITED)),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_a_guest_describes_itself_as_an_invited_spot_machine_without_raft(
     startup, options, is_known_guest, expected
 ):
@@ -88,7 +89,7 @@ async def test_a_guest_describes_itself_as_an_invited_spot_machine_without_raft(
     assert (record.spot, bool(record.raft_address), record.origin) == expected
 
 
-@on_virtual_time
+@threadless
 async def test_a_non_voter_must_join_and_remembers_that_it_has(startup):
     async def join(*_):
         return BootstrapResult(FoundOrJoin.FOLLOWER, CLUSTER)
@@ -105,7 +106,7 @@ async def test_a_non_voter_must_join_and_remembers_that_it_has(startup):
     ("is_guest", "code", "text"),
     [(True, UNKNOWN, "new token"), (True, "busy", "no voter"), (False, UNKNOWN, "no voter")],
 )
-@on_virtual_time
+@threadless
 async def test_only_a_guest_that_the_voters_do_not_know_needs_a_new_token(startup, link_errors, is_guest, code, text):
     link_errors.append(NoVoterReachedError("no voter", frozenset({code})))
     with pytest.raises(NoVoterReachedError, match=text):
@@ -133,7 +134,7 @@ class ScriptedJoin:
     ("host", "dial_backs", "last_session", "session"),
     [("::", [(), ("a:7000",)], 7, 5000), ("::", [(), (), ()], 9000, 9001), ("127.0.0.1", [()], 0, 5000)],
 )
-@on_virtual_time
+@threadless
 async def test_a_join_stores_a_later_session_and_the_addresses_that_peers_reached(
     startup, monkeypatch, host, dial_backs, last_session, session
 ):
@@ -154,6 +155,6 @@ async def test_a_join_stores_a_later_session_and_the_addresses_that_peers_reache
     assert await stored_membership.load_own_addresses(store) == dial_backs[-1]
     assert await stored_membership.load_contacts(store) == CONTACTS
     assert await stored_membership.load_adopted_id(store) == ScriptedJoin.adoption
-    assert elapsed_s() == sum(joining.PAUSES_S[: len(dial_backs)])
+    assert loop_time() == sum(joining.PAUSES_S[: len(dial_backs)])
     assert notes.pop() == f"joined the cluster {CLUSTER}"
     assert bool(notes) == (not dial_backs[-1])  # a warning that nobody reaches it

@@ -22,7 +22,8 @@ from p2p.node.member_lifecycle import FREE_S, HANDOVER_S, POLL_S, SILENCES, STOR
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import MemoryStore, call_later, elapsed_s, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import MemoryStore, call_later, run_services, threadless_with_monotonic
+from tests.support.system.threadless_loop import loop_time
 
 KEY = NodeKey(bytes(32))
 SETTINGS = build_settings(node={"forget_after_hours": 1})
@@ -39,10 +40,10 @@ class FakeExchange:
         return self.peers
 
     async def send_to_peers(self, recipients):
-        self.sent.append(("games", recipients, round(elapsed_s())))
+        self.sent.append(("games", recipients, round(loop_time())))
 
     async def replicate_saved_runs(self, *, at_once):
-        self.sent.append(("checkpoints", at_once, round(elapsed_s())))
+        self.sent.append(("checkpoints", at_once, round(loop_time())))
 
     async def list_unreplicated(self, _node):
         return self.only_copies
@@ -123,8 +124,9 @@ async def run_until_exit(lifecycle, limit_s=2.5 * POLL_S):
             return ""
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_preempted_node_stops_its_jobs_sends_their_work_and_waits_until_peers_have_its_files(node):
+    tasks_before = asyncio.all_tasks()
     node.run_job("selfplay-1")
     node.exchange.peers = {"b"}
     node.exchange.only_copies = ["shard"]
@@ -135,11 +137,11 @@ async def test_a_preempted_node_stops_its_jobs_sends_their_work_and_waits_until_
     assert node.store.facts == {}  # the next start is not paused
     assert node.woken == {"heartbeat", "controllers"}
     assert node.exchange.sent == [("games", ["b"], 1), ("checkpoints", True, 1)]
-    assert round(elapsed_s()) == 3
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert round(loop_time()) == 3
+    assert asyncio.all_tasks() == tasks_before
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_preempted_node_without_live_peers_waits_only_for_its_jobs(node):
     node.start_job(node.enqueue(selfplay()), "dead")
     node.own_selfplay.processes = ["own-selfplay"]
@@ -147,10 +149,10 @@ async def test_a_preempted_node_without_live_peers_waits_only_for_its_jobs(node)
     call_later(1, node.own_selfplay.processes.clear)
     await node.lifecycle().hand_over_on_preemption(asyncio.Event())
     assert node.exchange.sent[0] == ("games", [], 1)
-    assert round(elapsed_s()) == 1
+    assert round(loop_time()) == 1
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_unfinished_games_go_first_to_live_peers_that_run_selfplay(node):
     for peer in ("dead", "d", "d"):
         node.start_job(node.enqueue(selfplay()), peer)
@@ -161,8 +163,9 @@ async def test_unfinished_games_go_first_to_live_peers_that_run_selfplay(node):
 
 
 @pytest.mark.parametrize(("cause", "end_s"), [("second signal", 1), ("last peer lost", 1), ("deadline", HANDOVER_S)])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_handover_that_cannot_finish_is_abandoned(node, cause, end_s):
+    tasks_before = asyncio.all_tasks()
     at_once = asyncio.Event()
     node.exchange.peers = {"b"}
     node.exchange.only_copies = ["shard"]
@@ -171,17 +174,17 @@ async def test_a_handover_that_cannot_finish_is_abandoned(node, cause, end_s):
     if cause == "last peer lost":
         call_later(1, node.exchange.peers.clear)
     await node.lifecycle().hand_over_on_preemption(at_once)
-    assert round(elapsed_s()) == end_s
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert round(loop_time()) == end_s
+    assert asyncio.all_tasks() == tasks_before
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_pause_returns_when_the_machine_is_free_and_lasts_until_it_is_lifted(node):
     lifecycle = node.lifecycle()
     node.run_job("selfplay-1")
     call_later(1, node.jobs.running.clear)
     paused = await lifecycle.apply_pause_request(SetPausedRequest(paused=True))
-    assert (paused.done, round(elapsed_s())) == (True, 1)
+    assert (paused.done, round(loop_time())) == (True, 1)
     assert node.machine.pause.is_paused_for_owner
     assert node.woken == {"heartbeat", "controllers"}
     assert not lifecycle.is_draining
@@ -191,7 +194,7 @@ async def test_a_pause_returns_when_the_machine_is_free_and_lasts_until_it_is_li
     assert not node.machine.pause.is_paused_for_owner
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_pause_names_the_jobs_that_have_not_stopped_in_time(node):
     node.run_job("stopping", stop_reason="paused")
     node.run_job("starting", child=None)
@@ -199,10 +202,10 @@ async def test_a_pause_names_the_jobs_that_have_not_stopped_in_time(node):
     node.run_job("finished", ended=True)
     progress = await node.lifecycle().apply_pause_request(SetPausedRequest(paused=True))
     assert (progress.done, progress.waits) == (False, ("stopping must stop", "starting must stop"))
-    assert elapsed_s() == pytest.approx(FREE_S)
+    assert loop_time() == pytest.approx(FREE_S)
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_removed_node_records_that_and_exits(node):
     lifecycle = node.lifecycle()
     call_later(POLL_S / 2, node.do, RemoveMember(node="a"))
@@ -213,7 +216,7 @@ async def test_a_removed_node_records_that_and_exits(node):
 
 
 @pytest.mark.parametrize("is_guest", [True, False])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_only_a_guest_exits_if_it_is_removed_before_the_first_check(node, is_guest):
     lifecycle = node.lifecycle(is_guest=is_guest)
     node.do(RemoveMember(node="a"))
@@ -222,7 +225,7 @@ async def test_only_a_guest_exits_if_it_is_removed_before_the_first_check(node, 
     assert await run_until_exit(node.lifecycle(is_guest=True)) == ""  # this one has not joined yet
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_node_that_was_forgotten_while_it_slept_joins_again(node):
     call_later(POLL_S / 2, lambda: node.do(RemoveMember(node="a"), after_s=7200))
     assert await run_until_exit(node.lifecycle()) == ""
@@ -231,7 +234,7 @@ async def test_a_node_that_was_forgotten_while_it_slept_joins_again(node):
 
 
 @pytest.mark.parametrize(("appears_s", "exits"), [(STORE_S / 4, True), (STORE_S + POLL_S / 2, False)])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_copy_exits_if_its_original_responds_soon_after_the_start(node, appears_s, exits):
     node.store.facts[ADDRESSES_FACT] = ["old:1"]
     call_later(appears_s, setattr, node, "is_clone_running", True)
@@ -240,13 +243,13 @@ async def test_a_copy_exits_if_its_original_responds_soon_after_the_start(node, 
     assert node.store.facts == {ADDRESSES_FACT: ["new:1"]}
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_copy_that_the_leader_refuses_exits(node):
     node.heartbeat.refusals = {CLONE_CODE}
     assert "refused; to add another node" in await run_until_exit(node.lifecycle())
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_the_original_joins_again_once_its_copy_has_exited_even_on_a_full_disk(node):
     node.has_clone_exited = True
     node.store.is_full = True
@@ -255,7 +258,7 @@ async def test_the_original_joins_again_once_its_copy_has_exited_even_on_a_full_
 
 
 @pytest.mark.parametrize(("is_leader", "members"), [(True, {"a", "c"}), (False, {"a", "b", "c"})])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_silence_adds_up_across_restarts_and_only_the_leader_removes_members(node, is_leader, members):
     node.join("b")
     node.join("c")

@@ -23,7 +23,8 @@ from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A, B, C, StateBuilder
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import call_later, elapsed_s, on_virtual_time
+from tests.support.nodes.scripted_parts import call_later
+from tests.support.system.threadless_loop import loop_time, threadless
 
 
 class FakeLocalNode(StateBuilder):
@@ -67,7 +68,7 @@ class FakeServer:
         self.has_handed_over = True
 
     async def refresh(self, *_):
-        self.status = SimpleNamespace(at=elapsed_s())
+        self.status = SimpleNamespace(at=loop_time())
 
 
 @pytest.fixture
@@ -84,17 +85,18 @@ def test_a_restart_gets_only_the_remaining_time(minutes, left):
     assert NodeRunOptions(minutes=minutes).after(90).minutes == left
 
 
-@on_virtual_time
+@threadless
 async def test_a_node_stops_when_its_time_is_up_and_restarts_when_it_has_moved(server):
+    tasks_before = asyncio.all_tasks()
     assert not await serve_until_stopped(server, NodeRunOptions(minutes=2), ShutdownState())
-    assert elapsed_s() == 120
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert loop_time() == 120
+    assert asyncio.all_tasks() == tasks_before
     server.node.addresses.moved.set()
     assert await serve_until_stopped(server, NodeRunOptions(), ShutdownState())
 
 
 @pytest.mark.parametrize("spot", [True, False])
-@on_virtual_time
+@threadless
 async def test_sigterm_makes_only_a_spot_machine_hand_over_its_work(server, spot):
     server.node.local.settings.node.spot = spot
     stop = ShutdownState()
@@ -103,15 +105,15 @@ async def test_sigterm_makes_only_a_spot_machine_hand_over_its_work(server, spot
     assert server.has_handed_over == spot
 
 
-@on_virtual_time
+@threadless
 async def test_a_companion_may_finish_its_work_after_a_signal(server):
     stop = ShutdownState()
     stop.handle_signal(signal.SIGINT, server.display)
     await serve_until_stopped(server, NodeRunOptions(companion=lambda *_: asyncio.sleep(7)), stop)
-    assert elapsed_s() == 7
+    assert loop_time() == 7
 
 
-@on_virtual_time
+@threadless
 async def test_a_node_fails_once_both_its_key_and_its_database_are_gone(server):
     folder = server.node.local.folder
     folder.node_state.parent.mkdir(parents=True, exist_ok=True)
@@ -119,11 +121,11 @@ async def test_a_node_fails_once_both_its_key_and_its_database_are_gone(server):
     call_later(1.5 * FOLDER_CHECK_S, folder.node_state.unlink)
     with pytest.raises(StorageError, match="renamed, moved or removed"):
         await serve_until_stopped(server, NodeRunOptions(), ShutdownState())
-    assert elapsed_s() == 2 * FOLDER_CHECK_S
+    assert loop_time() == 2 * FOLDER_CHECK_S
 
 
 @pytest.mark.parametrize(("games", "paused"), [((GAME, OTHER_GAME), (OTHER_GAME,)), ((GAME,), (GAME,))])
-@on_virtual_time
+@threadless
 async def test_a_run_for_champions_ends_when_the_latest_is_rated_and_installed(server, monkeypatch, games, paused):
     def rate_within_five_seconds(first):
         return SimpleNamespace(is_over=lambda status: status.at >= first.at + 5)
@@ -138,21 +140,22 @@ async def test_a_run_for_champions_ends_when_the_latest_is_rated_and_installed(s
     call_later(11.5, local.force_promote, C)  # while B is being rated
     call_later(15.5, local.install, C)
     assert not await serve_until_stopped(server, NodeRunOptions(champions=2), ShutdownState())
-    assert elapsed_s() == 16
+    assert loop_time() == 16
 
 
-@on_virtual_time
+@threadless
 async def test_a_signal_cancels_the_wait_for_a_cluster():
+    tasks_before = asyncio.all_tasks()
     stop = ShutdownState()
     assert await await_unless_stopped(asyncio.sleep(1, "joined"), stop) == "joined"
     call_later(1, stop.requested.set)
     with pytest.raises(StoppedBeforeJoinError):
         await await_unless_stopped(asyncio.sleep(100), stop)
-    assert elapsed_s() == 2
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert loop_time() == 2
+    assert asyncio.all_tasks() == tasks_before
 
 
-@on_virtual_time
+@threadless
 async def test_the_job_killer_gives_running_processes_no_grace():
     graces_s = asyncio.Queue()
     jobs = {"waiting": SimpleNamespace(child=None), "busy": SimpleNamespace(child=SimpleNamespace(stop=graces_s.put))}

@@ -11,7 +11,7 @@ from p2p.node.settings_conflicts import POLL_S, SettingsConflictMonitor
 from p2p.transport.client.signed_calls import CallError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 GUEST = "guest.00aabbcc"
 
@@ -56,14 +56,14 @@ class ComparingNode(StateBuilder):
         (GUEST, False, False, []),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_settings_are_fetched_among_own_nodes_and_retried_with_backoff(name, is_leader, is_seeded, requests):
     node = ComparingNode(name, is_leader=is_leader, is_seeded=is_seeded)
     await node.poll(4)
     assert node.requests == 3 * requests
 
 
-@on_virtual_time
+@threadless
 async def test_ignored_settings_are_fetched_once_per_session_and_reported_together(caplog):
     node = ComparingNode("a", is_leader=True, is_seeded=True)
     node.sync.ignored = {"jobs.attempts_max": 5}

@@ -24,7 +24,8 @@ from ringrift_core.config.settings_patch import explicitly_set_values
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
-from tests.support.nodes.scripted_parts import on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services
+from tests.support.system.threadless_loop import threadless
 
 STEPS = "training.steps"
 
@@ -252,7 +253,7 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
 
 
 @pytest.mark.parametrize("source", ["on_applied", "on_snapshot"])
-@on_virtual_time
+@threadless
 async def test_settings_are_pushed_as_soon_as_the_own_join_arrives(cluster, source):
     local, _ = cluster.create("a", {}, joined=False)
     listeners = []

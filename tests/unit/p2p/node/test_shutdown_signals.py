@@ -8,15 +8,18 @@ import pytest
 from p2p.node import shutdown_signals
 from p2p.node.display import NullDisplay
 from p2p.node.shutdown_signals import TERMINAL_CLOSE_S, ShutdownState, handle_stop_signals
-from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time
+from tests.support.system.threadless_loop import loop_time, threadless
 
 
 @pytest.fixture(autouse=True)
 def restore_signals():
-    handler = signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    numbers = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGUSR1)
+    handlers = {number: signal.getsignal(number) for number in numbers}
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     mask = signal.pthread_sigmask(signal.SIG_SETMASK, [signal.SIGHUP])  # as under the command `guard`
     yield
-    signal.signal(signal.SIGHUP, handler)
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
@@ -25,7 +28,7 @@ def deliver(number):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1])
-@on_virtual_time
+@threadless
 async def test_signals_are_handled_and_kept_from_children_only_inside_the_block(number):
     stop = ShutdownState()
     with handle_stop_signals(stop, NullDisplay(), [signal.SIGUSR1]):
@@ -50,11 +53,11 @@ async def test_signals_are_handled_and_kept_from_children_only_inside_the_block(
         pytest.param(0.5, signal.SIG_IGN, False, False, id="nohup"),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_sighup_reloads_and_a_closed_terminal_stops_cleanly(
     monkeypatch, closes_at_s, handler, stops_now, stops_later
 ):
-    monkeypatch.setattr(shutdown_signals, "_has_terminal", lambda: elapsed_s() < closes_at_s)
+    monkeypatch.setattr(shutdown_signals, "_has_terminal", lambda: loop_time() < closes_at_s)
     signal.signal(signal.SIGHUP, handler)
     stop = ShutdownState()
     reloaded = asyncio.Event()

@@ -22,7 +22,8 @@ from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.voter_reconciler import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
 from tests.support.builders.cluster_state import StateBuilder
-from tests.support.nodes.scripted_parts import MemoryStore, on_virtual_time
+from tests.support.nodes.scripted_parts import MemoryStore
+from tests.support.system.threadless_loop import threadless
 
 KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 
@@ -258,7 +259,7 @@ def test_what_is_removed_may_be_gone_already(tmp_path: Path):
     delete_single_node_log(NodeFolder(tmp_path))
 
 
-@on_virtual_time
+@threadless
 async def test_a_voter_that_is_demoted_and_returns_starts_afresh(tmp_path):
     first = Raft("abc")
     second = Raft("abc")

@@ -12,15 +12,16 @@ from p2p.api.peer.notifications import notification_sync_handlers
 from p2p.notify import notifier
 from p2p.notify.notifier import GROUP_WAIT_S, StandaloneSenderPolicy, build_notify_service
 from p2p.notify.schemas import WebhookDeliveryResult
-from tests.support.nodes.direct_calls import DirectClient, in_background, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient, in_background
+from tests.support.system.threadless_loop import loop_time, threadless
 
 PROBLEM = Condition(type=ConditionType.BACKUP_STALLED, message="the disk is full")
 
 
-@in_virtual_time
+@threadless
 async def test_a_lasting_problem_is_retried_with_backoff_until_it_arrives_once(monkeypatch):
     posts = []
-    registry = ConditionRegistry(now)
+    registry = ConditionRegistry(loop_time)
     registry.add_source(lambda: [PROBLEM])
     registry.refresh()
 
@@ -31,7 +32,9 @@ async def test_a_lasting_problem_is_retried_with_backoff_until_it_arrives_once(m
     monkeypatch.setattr(notifier.Webhook, "post", post)
     monkeypatch.setattr(notifier, "POLL_S", 10)
     monkeypatch.setattr(notifier, "RETRY_S", (20, 50))
-    service = build_notify_service({"chat": "http://chat.test"}, StandaloneSenderPolicy("serve", str), registry, now)
+    service = build_notify_service(
+        {"chat": "http://chat.test"}, StandaloneSenderPolicy("serve", str), registry, loop_time
+    )
     async with in_background(service.run(lambda: None)):
         await asyncio.sleep(notifier.NOTIFY_AFTER_S + 600)
     assert [attempt.at - posts[0].at for attempt in posts] == [0, 20, 70, 120, 170, 220]
@@ -47,7 +50,7 @@ class Announcer(StandaloneSenderPolicy):
         super().__init__("n1", str)
         monkeypatch.setattr(notifier.Webhook, "post", self.receive)
         self.is_primary = lambda: is_primary
-        self.notifier = notifier.Notifier({"chat": "http://chat.test"}, self, IncidentTracker(), now)
+        self.notifier = notifier.Notifier({"chat": "http://chat.test"}, self, IncidentTracker(), loop_time)
         self.due = []
         self.received = []
         self.is_up = True
@@ -65,19 +68,19 @@ class Announcer(StandaloneSenderPolicy):
 
     async def receive(self, payload):
         if self.is_up:
-            self.received.append((payload["text"], now()))
+            self.received.append((payload["text"], loop_time()))
         return WebhookDeliveryResult(receiver="chat", delivered=self.is_up, detail="")
 
     async def run_until(self, at):
         async with in_background(self.notifier.run(lambda: None)):
-            await asyncio.sleep(at - now())
+            await asyncio.sleep(at - loop_time())
 
 
 @pytest.mark.parametrize(
     ("kind", "is_primary", "wait_s"),
     [("champion", True, 0), ("trouble", True, GROUP_WAIT_S), ("champion", False, GROUP_WAIT_S)],
 )
-@in_virtual_time
+@threadless
 async def test_problems_and_secondary_senders_wait_each_time(monkeypatch, kind, is_primary, wait_s):
     sender = Announcer(monkeypatch, is_primary=is_primary)
     sender.announce("first", kind)
@@ -87,7 +90,7 @@ async def test_problems_and_secondary_senders_wait_each_time(monkeypatch, kind, 
     assert sender.received == [("first", wait_s), ("second", pytest.approx(2 * wait_s, abs=2 * notifier.POLL_S))]
 
 
-@in_virtual_time
+@threadless
 async def test_a_node_that_takes_over_a_receiver_does_not_repeat_its_messages(monkeypatch):
     first = Announcer(monkeypatch)
     first.announce("old")
@@ -108,7 +111,7 @@ async def test_a_node_that_takes_over_a_receiver_does_not_repeat_its_messages(mo
 @pytest.mark.parametrize(
     ("is_taken_over", "expected"), [(False, ["Delayed, and possibly out of date: news"]), (True, [])]
 )
-@in_virtual_time
+@threadless
 async def test_a_missed_message_arrives_late_unless_another_node_has_taken_over(monkeypatch, is_taken_over, expected):
     monkeypatch.setattr(notifier, "FAILING_AFTER", 1)
     sender = Announcer(monkeypatch)

@@ -1,27 +1,12 @@
 """A provider and a cluster that do at once what they are asked, unless a test has planted an error."""
 
-import asyncio
-import json
-from functools import wraps
-from types import SimpleNamespace
-
 from managers.rental.cluster_view import ClusterView, RentedNodeActivity
 from managers.rental.provider import ListedMachine, MachineLaunchSpec, MachineStatus
 from p2p.rental.renter import Renter
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import RentalSettings
-from tests.support.system.virtual_time import run_virtual
+from tests.support.nodes.direct_calls import FakeRequest
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_offer
-
-
-def in_virtual_time(test):
-    """Make a plain test of an async one."""
-
-    @wraps(test)
-    def run(**fixtures):
-        run_virtual(test(**fixtures))
-
-    return run
 
 
 class ScriptedProvider:
@@ -139,4 +124,4 @@ class ScriptedPeers:
 
 
 def build_request(**body):
-    return SimpleNamespace(path="/", read=lambda: asyncio.sleep(0, json.dumps(body).encode()))
+    return FakeRequest("POST", "/", body)

@@ -13,7 +13,8 @@ from p2p.doctor.gpu import rental_check
 from p2p.rental.proof import check_calls
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from p2p.transport.server.error_responses import RequestError
-from tests.unit.p2p.rental.scripted_renting import build_request, in_virtual_time
+from tests.support.system.threadless_loop import threadless
+from tests.unit.p2p.rental.scripted_renting import build_request
 
 
 def request_check(response):
@@ -72,11 +73,10 @@ def test_every_gpu_must_match_the_cpu(monkeypatch, second_gpu, outcome):
 
 
 @pytest.mark.parametrize(("error", "outcome"), [("", "passed"), ("status 403", "failed")])
-@in_virtual_time
+@threadless
 async def test_a_requested_shutdown_runs_at_once_and_only_once(monkeypatch, error, outcome):
     errors = [error]
     monkeypatch.setattr(check_calls, "self_destruct", lambda _: errors.pop())
-    monkeypatch.setattr(asyncio, "to_thread", lambda call, *arguments: asyncio.sleep(0, call(*arguments)))
     runner = check_calls.MachineCheckRunner({"RENTAL_LOST_MINUTES": "30"})
     results = []
     async with asyncio.TaskGroup() as tasks:

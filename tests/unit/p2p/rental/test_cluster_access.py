@@ -14,7 +14,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from tests.support.builders.cluster_state import GAME, StateBuilder
 from tests.support.nodes.lone_node import StubNode
-from tests.unit.p2p.rental.scripted_renting import in_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 PACKAGE = SourcePackage(b"", "0" * 64)
 GUEST = "guest.aaaaaaaa"
@@ -39,7 +39,7 @@ def test_the_role_counts_only_if_it_outlasts_an_order(holder, spare_s, may_order
     assert adapter.holds_renter_role() == may_order
 
 
-@in_virtual_time
+@threadless
 async def test_a_new_machine_is_invited_as_rented_for_the_given_time():
     cluster, adapter = build_adapter()
     node, _ = await adapter.create_join_token(600)
@@ -47,14 +47,14 @@ async def test_a_new_machine_is_invited_as_rented_for_the_given_time():
     assert cluster.state.invitations[node].expires_at == cluster.now + 600
 
 
-@in_virtual_time
+@threadless
 async def test_no_machine_is_invited_without_a_package_to_install():
     _, adapter = build_adapter(package=None)
     with pytest.raises(RingriftError, match="see its log"):
         await adapter.create_join_token(600)
 
 
-@in_virtual_time
+@threadless
 async def test_pauses_and_resumptions_reach_the_state_or_raise():
     cluster, adapter = build_adapter()
     cluster.do(Drain(node=GUEST, draining=True))
@@ -66,7 +66,7 @@ async def test_pauses_and_resumptions_reach_the_state_or_raise():
         await adapter.resume("unknown")
 
 
-@in_virtual_time
+@threadless
 async def test_removing_a_node_twice_is_not_an_error():
     members = {GUEST}
 

@@ -3,10 +3,10 @@
 import asyncio
 
 from p2p.rental.concurrency import run_concurrently
-from tests.unit.p2p.rental.scripted_renting import in_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 
-@in_virtual_time
+@threadless
 async def test_only_so_many_calls_run_at_once_and_none_starts_after_the_limit():
     started_at = {}
 

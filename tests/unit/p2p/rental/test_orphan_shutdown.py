@@ -8,7 +8,7 @@ import pytest
 from managers.cluster.contacts import GossipObservation
 from p2p.rental.orphan_shutdown import POLL_S, OrphanWatchdog, orphan_watchdog_services
 from tests.support.builders.cluster_state import StateBuilder
-from tests.unit.p2p.rental.scripted_renting import in_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
 OWNERS, RENTED = "gpu-1", "guest.0123abcd"
@@ -98,12 +98,11 @@ def test_other_machines_have_no_such_guard(missing):
     ("heard", "write_problem", "actions"),
     [({OWNERS}, "no voter", []), (set(), "", []), (set(), "no voter", ["files", "end"])],
 )
-@in_virtual_time
+@threadless
 async def test_the_service_ends_the_machine_only_if_it_hears_neither_gossip_nor_a_voter(
     heard, write_problem, actions, monkeypatch
 ):
     monkeypatch.setitem(VAST, "RENTAL_LOST_MINUTES", "1")
-    monkeypatch.setattr(asyncio, "to_thread", lambda call, *arguments: asyncio.sleep(0, call(*arguments)))
     machine = Machine()
     machine.heard = heard
     machine.write_problem = write_problem

@@ -39,6 +39,7 @@ from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, StartBehavior
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.rental.ledger_records import (
     NOW,
@@ -49,7 +50,7 @@ from tests.unit.managers.rental.ledger_records import (
     list_phases,
     plan_with,
 )
-from tests.unit.p2p.rental.scripted_renting import ScriptedCluster, ScriptedPeers, in_virtual_time
+from tests.unit.p2p.rental.scripted_renting import ScriptedCluster, ScriptedPeers
 
 CENT = TrafficPrice(download=0.01, upload=0.01)
 
@@ -239,7 +240,7 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
     run_virtual(run())
 
 
-@in_virtual_time
+@threadless
 async def test_each_order_is_stored_before_it_is_sent_and_again_with_its_machine():
     cluster = ScriptedCluster(build_ledger(plan=plan_with(max_nodes=1)), start_minutes=20)
     await cluster.renter.scale_up()
@@ -248,7 +249,7 @@ async def test_each_order_is_stored_before_it_is_sent_and_again_with_its_machine
     assert cluster.invitations_s == [INVITED_S + 1200]
 
 
-@in_virtual_time
+@threadless
 async def test_a_full_fleet_is_not_a_fault():
     cluster = ScriptedCluster(build_ledger(build_rental(), plan=plan_with(max_nodes=1)))
     assert (cluster.renter.useful, cluster.renter.waits, cluster.renter.would_rent) == (None, "", ())
@@ -259,7 +260,7 @@ async def test_a_full_fleet_is_not_a_fault():
 
 
 @pytest.mark.parametrize(("is_pool", "orders"), [(True, 3), (False, 1)])
-@in_virtual_time
+@threadless
 async def test_only_a_pool_is_ordered_repeatedly_up_to_the_limit_of_a_check(is_pool, orders):
     cluster = ScriptedCluster(nodes_per_check=3)
     cluster.provider.offers = [build_offer(is_pool=is_pool)]
@@ -267,7 +268,7 @@ async def test_only_a_pool_is_ordered_repeatedly_up_to_the_limit_of_a_check(is_p
     assert len(cluster.provider.orders) == orders
 
 
-@in_virtual_time
+@threadless
 async def test_a_refused_pool_is_not_ordered_again_and_its_invitation_is_withdrawn():
     cluster = ScriptedCluster()
     cluster.provider.offers = [build_offer(is_pool=True)]
@@ -279,7 +280,7 @@ async def test_a_refused_pool_is_not_ordered_again_and_its_invitation_is_withdra
     assert [condition.detail for condition in cluster.renter.conditions()] == [cluster.renter.waits]
 
 
-@in_virtual_time
+@threadless
 async def test_each_check_gives_up_after_many_refusals_which_are_no_fault_while_machines_run():
     cluster = ScriptedCluster(build_ledger(build_rental()))
     cluster.provider.offers = [build_offer(f"h{number}") for number in range(REFUSALS_MAX + 2)]
@@ -291,7 +292,7 @@ async def test_each_check_gives_up_after_many_refusals_which_are_no_fault_while_
     assert not list(cluster.renter.conditions())
 
 
-@in_virtual_time
+@threadless
 async def test_a_blocked_account_gets_one_order_and_is_reported_until_after_the_next_attempt():
     cluster = ScriptedCluster()
     cluster.provider.errors["rent"] = AccountBlockedError("no credit")
@@ -303,7 +304,7 @@ async def test_a_blocked_account_gets_one_order_and_is_reported_until_after_the_
     assert not list(cluster.renter.conditions())
 
 
-@in_virtual_time
+@threadless
 async def test_orders_without_a_response_count_against_the_plan():
     cluster = ScriptedCluster()
     cluster.provider.errors["rent"] = ProviderError("timeout")
@@ -320,7 +321,7 @@ async def test_orders_without_a_response_count_against_the_plan():
     ],
     ids=["role lost", "end all", "renting ended"],
 )
-@in_virtual_time
+@threadless
 async def test_an_order_is_dropped_if_renting_stops_while_its_intent_is_stored(interrupt):
     cluster = ScriptedCluster()
     cluster.on_save = partial(interrupt, cluster)
@@ -329,7 +330,7 @@ async def test_an_order_is_dropped_if_renting_stops_while_its_intent_is_stored(i
     assert cluster.removed == ["guest.1"]
 
 
-@in_virtual_time
+@threadless
 async def test_offers_for_a_replaced_plan_are_not_ordered():
     cluster = ScriptedCluster()
     plan = plan_with(machines=(MachineRequest(provider="vast", gpu="H100"),))
@@ -339,7 +340,7 @@ async def test_offers_for_a_replaced_plan_are_not_ordered():
     assert cluster.renter.waits.endswith("vast has no suitable 'H100' now; it offers RTX 4090")
 
 
-@in_virtual_time
+@threadless
 async def test_a_dry_run_names_its_offers_while_the_node_has_the_role():
     cluster = ScriptedCluster(build_ledger(plan=plan_with(budget_dollars=0.0)))
     await cluster.renter.scale_up()
@@ -350,7 +351,7 @@ async def test_a_dry_run_names_its_offers_while_the_node_has_the_role():
     assert cluster.renter.would_rent == ()
 
 
-@in_virtual_time
+@threadless
 async def test_orders_stop_after_two_unproven_machines_and_say_why():
     cluster = ScriptedCluster(follow_gains=True)
     await cluster.renter.scale_up()
@@ -358,7 +359,7 @@ async def test_orders_stop_after_two_unproven_machines_and_say_why():
     assert cluster.renter.waits == "waiting for the first 2 machines to join the cluster"
 
 
-@in_virtual_time
+@threadless
 async def test_a_planned_provider_without_a_key_is_reported():
     cluster = ScriptedCluster(build_ledger(plan=plan_with(machines=(MachineRequest(provider="runpod"),))))
     await cluster.renter.scale_up()
@@ -368,7 +369,7 @@ async def test_a_planned_provider_without_a_key_is_reported():
 
 
 @pytest.mark.parametrize(("offers", "reason"), [([], "no available machine"), ([build_offer()], "taken")])
-@in_virtual_time
+@threadless
 async def test_a_trial_that_gets_no_machine_ends_with_the_cause(offers, reason):
     cluster = ScriptedCluster(grant_allowance(build_ledger(), 10, ["vast"], NOW - HOUR))
     cluster.change_ledger(is_trial=True)
@@ -378,7 +379,7 @@ async def test_a_trial_that_gets_no_machine_ends_with_the_cause(offers, reason):
     assert cluster.renter.ledger.end.reason.startswith(f"no machine could be rented: {reason}")
 
 
-@in_virtual_time
+@threadless
 async def test_an_idle_machine_is_put_back_to_work():
     cluster = ScriptedCluster(build_ledger(build_rental(phase="draining", may_return=True)))
     await cluster.renter.scale_up()
@@ -388,7 +389,7 @@ async def test_an_idle_machine_is_put_back_to_work():
 @pytest.mark.parametrize(
     ("has_role", "is_done", "phase"), [(True, True, "ending"), (True, False, "draining"), (False, True, "draining")]
 )
-@in_virtual_time
+@threadless
 async def test_a_draining_machine_ends_once_its_files_are_handed_over(has_role, is_done, phase):
     cluster = ScriptedCluster(build_ledger(build_rental(phase="draining"), build_rental("bb")))
     cluster.has_role = has_role
@@ -397,7 +398,7 @@ async def test_a_draining_machine_ends_once_its_files_are_handed_over(has_role, 
     assert list_phases(cluster.renter.ledger) == [phase, "joined"]
 
 
-@in_virtual_time
+@threadless
 async def test_polls_destroy_ending_machines_remove_their_nodes_and_set_an_expiry_for_the_others(caplog):
     caplog.set_level("INFO", "p2p.rental.renter")
     cluster = ScriptedCluster(build_ledger(build_rental(phase="ending"), build_rental("bb")))
@@ -412,7 +413,7 @@ async def test_polls_destroy_ending_machines_remove_their_nodes_and_set_an_expir
     assert caplog.messages == ["rr-0123abcd-aa is gone"]
 
 
-@in_virtual_time
+@threadless
 async def test_machines_are_destroyed_even_if_the_ledger_cannot_be_stored(caplog):
     def fail():
         raise StorageError("disk full")
@@ -425,7 +426,7 @@ async def test_machines_are_destroyed_even_if_the_ledger_cannot_be_stored(caplog
     assert "rr-0123abcd-aa is ending: all machines are being shut down" in caplog.messages
 
 
-@in_virtual_time
+@threadless
 async def test_a_failed_destruction_is_repeated_after_a_pause():
     cluster = ScriptedCluster(build_ledger(build_rental(phase="ending")))
     cluster.provider.errors["destroy"] = ProviderError("busy")
@@ -438,7 +439,7 @@ async def test_a_failed_destruction_is_repeated_after_a_pause():
     assert remaining == [1, 1, 0]
 
 
-@in_virtual_time
+@threadless
 async def test_machines_are_destroyed_singly_only_after_surviving_a_bulk_request():
     cluster = ScriptedCluster(build_ledger(build_rental("aa", "ending"), build_rental("bb", "ending")))
 
@@ -454,7 +455,7 @@ async def test_machines_are_destroyed_singly_only_after_surviving_a_bulk_request
 
 
 @pytest.mark.parametrize(("before", "after"), [(("hex8_2p",), ()), (None, None)])
-@in_virtual_time
+@threadless
 async def test_a_pause_that_the_ledger_lacks_is_lifted_if_the_schema_has_pauses(before, after):
     cluster = ScriptedCluster()
     cluster.paused_games = before
@@ -474,7 +475,7 @@ async def test_a_pause_that_the_ledger_lacks_is_lifted_if_the_schema_has_pauses(
         (build_ledger(build_rental(), end_all_at=NOW), 30, HOUR, 1),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_only_an_account_that_is_known_to_be_unused_is_listed_rarely(ledger, listed_ago_s, clean_s, listings):
     cluster = ScriptedCluster(ledger)
     cluster.change_ledger(accounts={"vast": AccountStatus(listed_at=NOW - listed_ago_s, clean_since=NOW - clean_s)})
@@ -482,7 +483,7 @@ async def test_only_an_account_that_is_known_to_be_unused_is_listed_rarely(ledge
     assert cluster.provider.listing_count == listings
 
 
-@in_virtual_time
+@threadless
 async def test_the_time_in_which_the_renter_was_stopped_extends_deadlines_once():
     rental = build_rental(since=NOW - 1000)
     cluster = ScriptedCluster(build_ledger(rental, charged_at=NOW - 1000), proof_seconds=20)
@@ -493,14 +494,14 @@ async def test_the_time_in_which_the_renter_was_stopped_extends_deadlines_once()
     assert counted_s == pytest.approx(20 + LISTING_S)  # two polls and a listing are a normal gap
 
 
-@in_virtual_time
+@threadless
 async def test_the_proof_remembers_why_a_machine_did_not_respond():
     cluster = ScriptedCluster(build_ledger(build_rental(gpus=1), proofs={"vast": build_proof(1)}))
     await cluster.renter.check_machines(ScriptedPeers().request)
     assert "no response" in cluster.renter.ledger.proofs["vast"].call_error
 
 
-@in_virtual_time
+@threadless
 async def test_a_check_stops_ordering_when_its_time_is_up():
     cluster = ScriptedCluster()
     cluster.on_save = lambda: setattr(cluster, "now", NOW + ORDERING_S)
@@ -509,7 +510,7 @@ async def test_a_check_stops_ordering_when_its_time_is_up():
     assert len(cluster.provider.orders) == 1
 
 
-@in_virtual_time
+@threadless
 async def test_an_accepted_order_ends_a_streak_of_refusals(monkeypatch):
     monkeypatch.setattr("p2p.rental.renter.REFUSALS_MAX", 2)
     cluster = ScriptedCluster(build_ledger(plan=plan_with(max_nodes=3)))
@@ -523,7 +524,7 @@ async def test_an_accepted_order_ends_a_streak_of_refusals(monkeypatch):
 
 
 @pytest.mark.parametrize(("polled_ago_s", "orders"), [(60, 4), (2 * HOUR, 2)])
-@in_virtual_time
+@threadless
 async def test_an_expired_proof_does_not_let_a_whole_fleet_be_ordered(polled_ago_s, orders):
     cluster = ScriptedCluster(
         build_ledger(proofs={"vast": build_proof(5, polled_at=NOW - polled_ago_s)}), follow_gains=True
@@ -532,7 +533,7 @@ async def test_an_expired_proof_does_not_let_a_whole_fleet_be_ordered(polled_ago
     assert len(cluster.provider.orders) == orders
 
 
-@in_virtual_time
+@threadless
 async def test_regular_polls_do_not_extend_the_time_for_a_start():
     cluster = ScriptedCluster(build_ledger(build_rental(phase="starting")), start_minutes=2)
     cluster.nodes.clear()

@@ -32,6 +32,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.rental.ledger_records import (
     NOW,
     build_ledger,
@@ -40,7 +41,7 @@ from tests.unit.managers.rental.ledger_records import (
     list_phases,
     plan_with,
 )
-from tests.unit.p2p.rental.scripted_renting import ScriptedPeers, ScriptedProvider, build_request, in_virtual_time
+from tests.unit.p2p.rental.scripted_renting import ScriptedPeers, ScriptedProvider, build_request
 
 KEYS = {"vast": SecretToken("account-key-0123456789", "test")}
 RENTAL = RentalSettings(
@@ -318,7 +319,7 @@ def owner(monkeypatch):
     return owner
 
 
-@in_virtual_time
+@threadless
 async def test_a_new_budget_is_acted_on_at_once(owner):
     service = await owner.start(
         build_ledger(plan=plan_with(budget_dollars=0.0)), source=None, vast_url="https://api.example"
@@ -335,7 +336,7 @@ async def test_a_new_budget_is_acted_on_at_once(owner):
     assert environment["RENTAL_URL"] == "https://api.example"
 
 
-@in_virtual_time
+@threadless
 async def test_the_services_drain_machines_check_their_gpus_and_read_their_traffic(owner):
     meter = TrafficCostMeter(price=TrafficPrice(upload=0.01))
     ledger = build_ledger(
@@ -350,7 +351,7 @@ async def test_the_services_drain_machines_check_their_gpus_and_read_their_traff
         assert set(owner.peers.called) == {"guest.bb", "guest.cc"}
 
 
-@in_virtual_time
+@threadless
 async def test_machines_that_cannot_be_supervised_fail_the_duty(owner):
     await owner.start(build_ledger(build_rental(heard_at=NOW), charged_at=NOW - 1))
     await owner.service.maintain_renter_role()
@@ -371,7 +372,7 @@ async def test_machines_that_cannot_be_supervised_fail_the_duty(owner):
         (None, {"machines": (MachineRequest(provider="vast"),)}),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_a_node_with_machines_or_a_plan_rents_until_another_has_the_role(owner, stored, settings):
     service = await owner.start(stored, **settings)
     await service.maintain_renter_role()
@@ -384,7 +385,7 @@ async def test_a_node_with_machines_or_a_plan_rents_until_another_has_the_role(o
     assert service.ledger == owner.stored == owner.peers.records["b"]
 
 
-@in_virtual_time
+@threadless
 async def test_a_renter_that_was_replaced_while_it_slept_waits_for_new_lists(owner):
     service = await owner.start(build_ledger())
     await service.maintain_renter_role()
@@ -395,7 +396,7 @@ async def test_a_renter_that_was_replaced_while_it_slept_waits_for_new_lists(own
     assert service.ledger.trusted_from > owner.cluster.now
 
 
-@in_virtual_time
+@threadless
 async def test_a_new_renter_fetches_the_ledger_of_the_last_one(owner):
     owner.give_role_to("b")
     owner.peers.records["b"] = build_ledger(node="b", past_dollars=6)
@@ -407,7 +408,7 @@ async def test_a_new_renter_fetches_the_ledger_of_the_last_one(owner):
     assert (owner.stored.node, owner.stored.plan.budget_dollars) == ("a", 11)
 
 
-@in_virtual_time
+@threadless
 async def test_a_start_budget_is_not_granted_again_after_the_ledger_was_damaged(owner):
     service = await owner.start(StorageError("damaged"))
     await service.apply_start_budget(5.0)
@@ -416,7 +417,7 @@ async def test_a_start_budget_is_not_granted_again_after_the_ledger_was_damaged(
     assert not list(service.conditions())
 
 
-@in_virtual_time
+@threadless
 async def test_a_node_without_keys_neither_rents_nor_serves_a_package(owner):
     service = await owner.start(StorageError("damaged"), keys={}, source=None)
     assert (service.services, service.package, service.ledger.end_all_at) == ((), None, 0)
@@ -425,7 +426,7 @@ async def test_a_node_without_keys_neither_rents_nor_serves_a_package(owner):
         await owner.call("POST /admin/budget", build_request())
 
 
-@in_virtual_time
+@threadless
 async def test_the_package_is_served_only_to_those_who_know_its_digest(owner):
     async def download(digest):
         return await owner.call("GET /package/{digest}", SimpleNamespace(match_info={"digest": digest}))
@@ -439,7 +440,7 @@ async def test_the_package_is_served_only_to_those_who_know_its_digest(owner):
         await download("abc")
 
 
-@in_virtual_time
+@threadless
 async def test_costs_come_from_the_renter_and_a_budget_must_be_sent_there(owner):
     await owner.start()
     assert json.loads(await owner.call("GET /costs"))["node"] == "a"
@@ -453,14 +454,14 @@ async def test_costs_come_from_the_renter_and_a_budget_must_be_sent_there(owner)
     ("body", "message"),
     [({"max_nodes": 5000}, "out of range"), ({"trial": True, "allow_dollars": 1, "request_id": "r"}, "cannot begin")],
 )
-@in_virtual_time
+@threadless
 async def test_an_impossible_budget_request_is_refused(owner, body, message):
     await owner.start(build_ledger(build_rental()))
     with pytest.raises(RequestError, match=message):
         await owner.call("POST /admin/budget", build_request(**body))
 
 
-@in_virtual_time
+@threadless
 async def test_only_the_request_that_lifts_end_all_says_so(owner):
     await owner.start()
     responses = [
@@ -473,7 +474,7 @@ async def test_only_the_request_that_lifts_end_all_says_so(owner):
     ("rentals", "keys", "renter", "state"),
     [(1, KEYS, "a", "ok"), (0, KEYS, "a", "idle"), (1, {}, "a", "idle"), (1, KEYS, "b", "idle")],
 )
-@in_virtual_time
+@threadless
 async def test_supervising_machines_is_the_duty_of_a_node_with_keys_unless_another_rents(
     owner, rentals, keys, renter, state
 ):
@@ -484,7 +485,7 @@ async def test_supervising_machines_is_the_duty_of_a_node_with_keys_unless_anoth
 
 
 @pytest.mark.parametrize(("slept_s", "polls"), [(LEASE_S / 3, 0), (LEASE_S - 1, 1), (3 * LEASE_S, 1)])
-@in_virtual_time
+@threadless
 async def test_machines_are_polled_at_once_after_a_sleep_but_not_at_each_renewal(owner, slept_s, polls):
     service = await owner.start(build_ledger(build_rental(heard_at=NOW), plan=plan_with(max_nodes=1)))
     async with owner.running():
@@ -494,15 +495,26 @@ async def test_machines_are_polled_at_once_after_a_sleep_but_not_at_each_renewal
     assert len(service.ledger.game_usage) == polls
 
 
-@in_virtual_time
+@threadless
+async def test_machines_are_named_after_their_cluster(owner):
+    service = await owner.start()
+    await service.set_budget(BudgetChangeRequest())
+    assert service.ledger.name_prefix == "rr-0123abcd-"
+
+
+@threadless
+async def test_a_long_pause_between_checks_is_not_a_stall(owner):
+    service = await owner.start(check_seconds=7200)
+    assert max(part.progress_s for part in service.services) > 7200
+
+
+@threadless
 async def test_closing_the_service_closes_its_accounts(owner, monkeypatch):
     closed = []
     account = AsyncExitStack()
     account.callback(closed.append, "vast")
     monkeypatch.setattr(service_module, "open_provider_client", lambda *_: account)
-    service = await owner.start(check_seconds=7200)
+    service = await owner.start()
     await service.set_budget(BudgetChangeRequest())
-    assert service.ledger.name_prefix == "rr-0123abcd-"
-    assert max(part.progress_s for part in service.services) > 7200  # a long pause between checks is not a stall
     await service.__aexit__()
     assert (closed, service.renter) == (["vast"], None)

@@ -11,8 +11,9 @@ from managers.state.records.members import LEADER
 from p2p.rental.spending_sync import SpendingSync
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.lone_node import StubNode
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger
-from tests.unit.p2p.rental.scripted_renting import ScriptedPeers, in_virtual_time
+from tests.unit.p2p.rental.scripted_renting import ScriptedPeers
 
 
 def build_sync(folder, name="a", renter=None, has_key=False, peer_dollars=5.0):
@@ -49,7 +50,7 @@ def build_sync(folder, name="a", renter=None, has_key=False, peer_dollars=5.0):
         ({"name": "guest.aaaaaaaa", "renter": "c"}, 2, []),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_own_nodes_keep_the_highest_spending_that_they_can_get(tmp_path, situation, dollars, sources):
     sync, ledger_sources = build_sync(NodeFolder(tmp_path), **situation)
     await sync.sync()

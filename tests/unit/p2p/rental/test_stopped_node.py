@@ -9,11 +9,12 @@ from p2p.rental import stopped_node
 from p2p.rental.ledger_file import LedgerFile
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import InvariantError, RingriftError
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental
-from tests.unit.p2p.rental.scripted_renting import ScriptedProvider, in_virtual_time
+from tests.unit.p2p.rental.scripted_renting import ScriptedProvider
 
 
-@in_virtual_time
+@threadless
 async def test_all_machines_are_destroyed_including_those_that_the_ledger_lacks(tmp_path, monkeypatch):
     provider = ScriptedProvider(build_ledger(build_rental(), build_rental("bb")))
     loop = asyncio.get_running_loop()
@@ -28,7 +29,7 @@ async def test_all_machines_are_destroyed_including_those_that_the_ledger_lacks(
     assert (await file.read()).end_all_at == NOW
 
 
-@in_virtual_time
+@threadless
 async def test_a_missing_ledger_or_key_is_an_error(tmp_path):
     file = LedgerFile(tmp_path / "data" / "rental.json")
     with pytest.raises(RingriftError, match="no machines were rented"):
@@ -38,7 +39,7 @@ async def test_a_missing_ledger_or_key_is_an_error(tmp_path):
         await stopped_node.destroy_all_machines(file, RentalSettings(), {}, print)
 
 
-@in_virtual_time
+@threadless
 async def test_a_stopped_node_never_rents():
     with pytest.raises(InvariantError):
         await stopped_node.OfflineClusterStub().create_join_token(60)

@@ -5,8 +5,9 @@ from types import SimpleNamespace
 
 from managers.rental.traffic_costs import TrafficCostMeter, TrafficCounters, TrafficPrice, TrafficReading
 from p2p.rental.traffic_poller import TrafficPoller, read_network_counters
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.rental.ledger_records import NOW, build_ledger, build_rental
-from tests.unit.p2p.rental.scripted_renting import ScriptedPeers, in_virtual_time
+from tests.unit.p2p.rental.scripted_renting import ScriptedPeers
 
 
 def test_loopback_traffic_is_not_counted(monkeypatch):
@@ -15,7 +16,7 @@ def test_loopback_traffic_is_not_counted(monkeypatch):
     assert read_network_counters() == TrafficCounters(received_bytes=6, sent_bytes=10)
 
 
-@in_virtual_time
+@threadless
 async def test_running_machines_with_paid_traffic_are_polled_with_new_ones_first():
     paid = partial(build_rental, traffic=TrafficCostMeter(price=TrafficPrice(upload=0.01)))
     peers = ScriptedPeers({"guest.aa": TrafficCounters(received_bytes=1, sent_bytes=2)})

@@ -13,7 +13,8 @@ from p2p.serve.move_server import ROUTES
 from p2p.serve.options import ServeOptions, parse_networks
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
-from tests.support.nodes.direct_calls import FakeRequest, in_virtual_time, now
+from tests.support.nodes.direct_calls import FakeRequest
+from tests.support.system.threadless_loop import loop_time, threadless
 
 A, B = "a-token-of-a-test-0001", "b-token-of-a-test-0002"
 OPTIONS = {
@@ -102,9 +103,12 @@ def test_allowed_networks_are_normalized_and_open_a_public_address():
         parse_networks(["game-server"])
 
 
-def test_a_burst_grows_with_the_rate_and_the_least_recent_caller_is_forgotten(monkeypatch):
+def test_a_burst_grows_with_the_rate():
     fast = CallerRateLimiter(1, 5)
     assert sum(is_admitted(fast, "a") for _ in range(20)) == 10
+
+
+def test_the_least_recent_caller_is_forgotten(monkeypatch):
     monkeypatch.setattr(admission, "CALLERS_MAX", 2)
     slow = CallerRateLimiter(1, 0.1)
     assert [is_admitted(slow, caller) for caller in "abacab"] == [True, True, False, True, False, True]
@@ -134,15 +138,15 @@ class GuardedServer:
         ("*", None, 204, False),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_a_preflight_grants_access_only_to_allowed_origins(allowed, origin, status, granted):
     response = await GuardedServer(origins=(allowed,)).send("OPTIONS /move", headers={"Origin": origin})
     assert (response.status, "Access-Control-Allow-Origin" in response.headers) == (status, granted)
 
 
-@in_virtual_time
+@threadless
 async def test_requests_are_counted_by_route_and_unknown_paths_share_one_label(monkeypatch):
-    monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: 100 + now()))
+    monkeypatch.setattr(admission, "time", SimpleNamespace(monotonic=lambda: 100 + loop_time()))
     server = GuardedServer()
     await server.send("GET /api/replay/1")
     await server.send("GET /api/replays")
@@ -156,7 +160,7 @@ async def test_requests_are_counted_by_route_and_unknown_paths_share_one_label(m
     ]
 
 
-@in_virtual_time
+@threadless
 async def test_a_wrong_token_gets_a_challenge(tmp_path):
     server = GuardedServer()
     server.guard.tokens = tokens(tmp_path, f"bot {A}")
@@ -165,21 +169,21 @@ async def test_a_wrong_token_gets_a_challenge(tmp_path):
         assert (response.status, "WWW-Authenticate" in response.headers) == (401, True)
 
 
-@in_virtual_time
+@threadless
 async def test_callers_without_tokens_are_limited_by_address():
     server = GuardedServer(per_s=1e-6)
     responses = [await server.send("GET /players", remote=f"192.0.2.{host}") for host in (1, 2, 1)]
     assert [response.status for response in responses] == [200, 200, 429]
 
 
-@in_virtual_time
+@threadless
 async def test_a_closing_server_ends_each_connection():
     server = GuardedServer()
     server.guard.is_closing = True
     assert (await server.send("GET /players")).keep_alive is False
 
 
-@in_virtual_time
+@threadless
 async def test_only_failures_of_the_web_game_are_logged(caplog):
     server = GuardedServer()
     for line, status in [("POST /move", 503), ("POST /ai/move", 200), ("POST /ai/move", 499)]:

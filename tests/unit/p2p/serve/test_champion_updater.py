@@ -40,9 +40,9 @@ from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.serving.ratings_file import read_ratings
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
 from tests.support.builders.cluster_state import GAME, StateBuilder
-from tests.support.nodes.direct_calls import in_virtual_time, now
 from tests.support.nodes.games_node import games_node
 from tests.support.system.ports import free_ports
+from tests.support.system.threadless_loop import loop_time, threadless
 
 EXPERT = expert_net_path(ConfigKey.parse(GAME))
 MOVE = {"game": GAME, "sims": 2}
@@ -319,12 +319,12 @@ class MemorySource:
         return ChampionCheckpoint(game, sha256, self.net)
 
 
-@in_virtual_time
+@threadless
 async def test_a_failed_source_is_tried_last_and_the_most_specific_remedy_is_shown(tmp_path, caplog):
     first = MemorySource("first", error=ChampionUpdateError("it is down"))
     second = MemorySource("second", error=ChampionUpdateError("it refused", "Set the token."))
     updater = ChampionUpdater(
-        [first, second], ChampionCache(tmp_path, FakeWorkers()), DutyRegistry(ConditionRegistry(now), now)
+        [first, second], ChampionCache(tmp_path, FakeWorkers()), DutyRegistry(ConditionRegistry(loop_time), loop_time)
     )
     await updater.refresh()
     second.error = None
@@ -338,7 +338,7 @@ async def test_a_failed_source_is_tried_last_and_the_most_specific_remedy_is_sho
     ]
 
 
-@in_virtual_time
+@threadless
 async def test_a_stale_source_supplies_a_first_champion_and_its_latest_rating_is_saved(tmp_path):
     source = MemorySource(is_stale=True)
     server = Server(source, tmp_path)
@@ -355,10 +355,10 @@ async def test_a_stale_source_supplies_a_first_champion_and_its_latest_rating_is
     assert len(server.champions.ratings) == 1
 
 
-@in_virtual_time
+@threadless
 async def test_a_refused_net_and_a_failed_save_are_retried_after_a_pause(tmp_path, monkeypatch):
     for module in (champion_updater, champion_cache):
-        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=now))
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=loop_time))
     cache = tmp_path / "cache"
     cache.touch()
     source = MemorySource(net=b"bad")
@@ -376,7 +376,7 @@ async def test_a_refused_net_and_a_failed_save_are_retried_after_a_pause(tmp_pat
         await asyncio.sleep(champion_cache.SAVE_RETRY_S)
 
 
-@in_virtual_time
+@threadless
 async def test_a_cached_net_is_not_written_again_even_after_a_restart(tmp_path, monkeypatch):
     flushed = []
     monkeypatch.setattr(champion_cache, "fsync_folder", flushed.append)
@@ -388,7 +388,7 @@ async def test_a_cached_net_is_not_written_again_even_after_a_restart(tmp_path, 
     assert len(flushed) <= 3
 
 
-@in_virtual_time
+@threadless
 async def test_an_unreadable_file_and_busy_workers_have_their_own_remedies(tmp_path, monkeypatch):
     async def refuse(*_):
         raise BusyError("too many requests")

@@ -19,9 +19,10 @@ from p2p.serve.move_server import MoveServer
 from p2p.serve.options import ServeOptions
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME
-from tests.support.nodes.direct_calls import DirectClient, in_background, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient, in_background
 from tests.support.nodes.fake_move_workers import FakeMoveWorkers
 from tests.support.system.ports import free_ports
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.unit.p2p.serve.test_admission import OPTIONS
 
 TOKEN = "a-token-of-a-test-0001"
@@ -89,7 +90,7 @@ def test_a_caller_with_a_token_gets_the_champions_move_and_appears_in_the_metric
     assert f'champion_version{{game="{GAME}",sha256="{hashlib.sha256(b"first").hexdigest()}"}} 7.0' in metrics
 
 
-@in_virtual_time
+@threadless
 async def test_a_server_is_ready_from_its_first_worker_until_it_drains(workers):
     loop = asyncio.get_running_loop()
     server = build_server()
@@ -105,11 +106,11 @@ async def test_a_server_is_ready_from_its_first_worker_until_it_drains(workers):
         assert (await client.json("GET /health", status=503))["status"] == "unhealthy"
         workers.open_requests = 1
         loop.call_later(2, setattr, workers, "open_requests", 0)
-    assert 2.9 < now() < 4
+    assert 2.9 < loop_time() < 4
     assert "shutting down" in await client.error("GET /readyz", status=503)
 
 
-@in_virtual_time
+@threadless
 async def test_a_server_does_not_start_without_its_port_or_workers(workers):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(StorageError, match="another --port"):
         async with build_server(port=taken.getsockname()[1]).serving():
@@ -121,7 +122,7 @@ async def test_a_server_does_not_start_without_its_port_or_workers(workers):
             pass
 
 
-@in_virtual_time
+@threadless
 async def test_a_new_champion_is_picked_up_and_outlives_its_source_across_a_restart(workers, net, caplog):
     async with build_server(follow=(str(net.parent),)).serving():
         await asyncio.sleep(0.1)
@@ -140,14 +141,14 @@ async def test_a_new_champion_is_picked_up_and_outlives_its_source_across_a_rest
     assert "using the expert" not in caplog.text
 
 
-@in_virtual_time
+@threadless
 async def test_a_first_start_waits_longer_for_its_champion_than_a_restart_would(workers, net):
     workers.busy_s = move_server.WARM_START_S + 1
     async with build_server(follow=(str(net.parent),)).serving():
-        assert now() == workers.busy_s
+        assert loop_time() == workers.busy_s
 
 
-@in_virtual_time
+@threadless
 async def test_a_broken_cache_and_token_file_are_listed_beside_a_failed_update(tmp_path, net, tokens, caplog):
     (tmp_path / "cache").touch()
     server = build_server(follow=(str(tmp_path),), tokens=tokens)
@@ -164,7 +165,7 @@ async def test_a_broken_cache_and_token_file_are_listed_beside_a_failed_update(t
 @pytest.mark.parametrize(
     ("hard", "total"), [(1000, 1000 - move_server.SPARE_FILES), (resource.RLIM_INFINITY, 4 * move_server.PENDING_MAX)]
 )
-@in_virtual_time
+@threadless
 async def test_connections_are_limited_by_open_files_and_by_what_the_workers_take(monkeypatch, file_limit, hard, total):
     limits = []
 
@@ -180,7 +181,7 @@ async def test_connections_are_limited_by_open_files_and_by_what_the_workers_tak
 
 
 @pytest.mark.parametrize(("pids", "expected"), [([1], ["READY=1", "WATCHDOG=1", "STOPPING=1"]), ([], [])])
-@in_virtual_time
+@threadless
 async def test_a_signal_stops_a_ready_server_cleanly_and_cancels_a_start(
     monkeypatch, workers, tokens, caplog, pids, expected
 ):

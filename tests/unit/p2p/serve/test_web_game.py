@@ -12,8 +12,9 @@ from p2p.serve import web_game
 from p2p.serve.metrics import ServeMetrics
 from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER
 from ringrift_core.serving.web_game.request_schemas import BODY_BYTES_MAX
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient
 from tests.support.nodes.fake_move_workers import FakeMoveWorkers, OneChampion
+from tests.support.system.threadless_loop import loop_time, threadless
 
 STATE = {
     "boardType": "hex8",
@@ -30,7 +31,7 @@ MOVE = "POST /ai/move"
 
 @pytest.fixture(autouse=True)
 def _virtual_clock(monkeypatch):
-    monkeypatch.setattr(web_game, "time", SimpleNamespace(monotonic=lambda: 100 + now()))
+    monkeypatch.setattr(web_game, "time", SimpleNamespace(monotonic=lambda: 100 + loop_time()))
 
 
 class WebGame(DirectClient):
@@ -45,7 +46,7 @@ class WebGame(DirectClient):
     ("difficulty", "limit_s", "search_s", "checkpoint"),
     [(10, 0.5, 0.5, OneChampion.file), (3, None, LADDER[3].search_s, None)],
 )
-@in_virtual_time
+@threadless
 async def test_top_tiers_use_the_champion_and_the_upload_counts_as_thinking_time(
     difficulty, limit_s, search_s, checkpoint
 ):
@@ -55,7 +56,7 @@ async def test_top_tiers_use_the_champion_and_the_upload_counts_as_thinking_time
     assert (response["thinking_time_ms"], response["detail"]) == (250, None)
 
 
-@in_virtual_time
+@threadless
 async def test_an_unplayable_position_gets_a_null_move_and_is_counted_and_logged(caplog):
     game = WebGame()
     game.workers.status = 400
@@ -66,7 +67,7 @@ async def test_an_unplayable_position_gets_a_null_move_and_is_counted_and_logged
     assert "unknown phase" in caplog.text
 
 
-@in_virtual_time
+@threadless
 async def test_the_champion_evaluates_positions():
     game = WebGame()
     game.workers.result = {"chances": [0.75, 0.25]}
@@ -75,7 +76,7 @@ async def test_the_champion_evaluates_positions():
     assert game.workers.task["deadline"] == 100 + EVALUATION_TIER.search_s
 
 
-@in_virtual_time
+@threadless
 async def test_the_ladder_ignores_empty_filters_and_refuses_invalid_ones():
     game = WebGame()
     response = await game.json("GET /internal/ladder/health?board_type=hex8&difficulty=1&num_players=")
@@ -83,7 +84,7 @@ async def test_the_ladder_ignores_empty_filters_and_refuses_invalid_ones():
     await game.error("GET /internal/ladder/health?difficulty=hard")
 
 
-@in_virtual_time
+@threadless
 async def test_invalid_bodies_are_explained():
     game = WebGame()
     assert "invalid fields" in await game.error(MOVE, {})
@@ -91,7 +92,7 @@ async def test_invalid_bodies_are_explained():
     assert "MiB" in await game.error(MOVE, BODY, 413, content_length=BODY_BYTES_MAX + 1)
 
 
-@in_virtual_time
+@threadless
 async def test_large_bodies_share_a_memory_limit_that_never_blocks_small_ones(monkeypatch):
     enlarged = []
     monkeypatch.setattr(web_game, "enlarge_read_buffer", enlarged.append)

@@ -1,4 +1,4 @@
-"""The fixture that the tests of the file services share."""
+"""The fixture that the tests of distributed training share."""
 
 from tests.support.nodes.exchange_node import build_node
 

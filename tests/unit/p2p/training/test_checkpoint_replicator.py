@@ -94,9 +94,9 @@ def test_only_the_last_node_of_a_run_may_replace_its_copy_and_only_with_that_run
     node = build_node("a", "b", "c")
     job = node.start_job(training(), "b")
 
-    def receive(sender, packed_job, step, name=job.id):
+    def receive(sender, packed_job, step):
         ref = hold_run_copy(node, sender, packed_job, step)
-        node.run(node.files.runs.download_offered_copy(sender, name, ref))
+        node.run(node.files.runs.download_offered_copy(sender, job.id, ref))
         return ref
 
     receive("b", job.id, 1)

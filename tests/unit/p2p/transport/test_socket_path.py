@@ -46,12 +46,13 @@ def test_the_runtime_folder_comes_first_if_it_is_absolute_and_exists(tmp_path, m
         assert next(candidate_socket_folders()).parent == (tmp_path if runtime == tmp_path else tmp_path / "temp")
 
 
-def test_only_a_live_process_of_this_machine_and_folder_counts_as_running(tmp_path):
+def test_only_a_live_process_of_this_machine_and_folder_counts_as_running(tmp_path, monkeypatch):
+    monkeypatch.setattr(socket_path, "psutil", SimpleNamespace(pid_exists=lambda pid: pid in {0, os.getpid()}))
     path = tmp_path / socket_file_name(tmp_path)
     write_socket_record(tmp_path, path)
     assert find_running_pid(tmp_path) == os.getpid()
     record = read_socket_record(tmp_path)
-    for changes in ({"host": f"not-{record.host}"}, {"pid": 0}, {"pid": 2**31 - 1}, {"socket": "other.sock"}):
+    for changes in ({"host": f"not-{record.host}"}, {"pid": 0}, {"pid": os.getpid() + 1}, {"socket": "other.sock"}):
         (tmp_path / RECORD).write_text(record.model_copy(update=changes).model_dump_json())
         assert find_running_pid(tmp_path) is None
     remove_socket_record(tmp_path, path)

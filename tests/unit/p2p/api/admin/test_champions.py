@@ -10,7 +10,8 @@ from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.schemas.requests import DEFAULT_REASON
 from ringrift_core.registry import RollbackThresholds
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 DISTRIBUTE = "POST /admin/distribute-model"
 HEX8 = {"board_type": "hex8", "num_players": 2}
@@ -40,13 +41,13 @@ def client(node):
     return DirectClient(distribute_champion_handlers(node) | promote_rollback_handlers(node))
 
 
-@in_virtual_time
+@threadless
 async def test_a_former_champion_is_fetched_again_before_the_rollback(node, client):
     assert await client.error(DISTRIBUTE, FORMER, 409, headers={FORWARDED_BY: "peer"}) == "the champion has changed"
     assert (node.intake.sources, node.intake.registered) == ({"former.pth": "peer"}, ["former.pth"])
 
 
-@in_virtual_time
+@threadless
 async def test_a_strategy_is_stored_once_and_a_failure_to_store_it_is_reported(node, client):
     body = HEX8 | {"model_path": "former.pth", "force": True, "strategy": "broadcast"}
     await client.send(DISTRIBUTE, body)
@@ -58,7 +59,7 @@ async def test_a_strategy_is_stored_once_and_a_failure_to_store_it_is_reported(n
     assert "selecting a sync strategy" in await client.error(DISTRIBUTE, body, 409)
 
 
-@in_virtual_time
+@threadless
 async def test_a_refused_distribution_names_the_file_and_the_champion(client):
     for half_a_game in ({"board_type": "hex8"}, {"num_players": 2}):
         message = await client.error(DISTRIBUTE, {"model_path": "former.pth", **half_a_game}, 409)
@@ -66,20 +67,20 @@ async def test_a_refused_distribution_names_the_file_and_the_champion(client):
         assert f"the champion of {GAME} is {B[:16]}" in message
 
 
-@in_virtual_time
+@threadless
 async def test_a_dry_run_needs_no_local_file_of_a_net_that_the_cluster_knows(client):
     await client.json("POST /admin/promote", HEX8 | {"model_path": "former.pth", "dry_run": True})
     await client.error("POST /admin/promote", HEX8 | {"model_path": "new.pth", "dry_run": True}, 404)
 
 
-@in_virtual_time
+@threadless
 async def test_only_a_forced_promotion_without_a_reason_gets_the_default_one(client):
     for force, reason, expected in [(True, " ", DEFAULT_REASON), (True, "a fix", "a fix"), (False, "", "")]:
         body = HEX8 | {"model_path": "new.pth", "force": force, "reason": reason}
         assert (await client.json("POST /admin/promote", body, 202))["reason"] == expected
 
 
-@in_virtual_time
+@threadless
 async def test_rollback_thresholds_are_read_from_the_query(client):
     route = f"GET /admin/rollback/{GAME}?elo_drop_threshold="
     assert (await client.json(route + "12"))["thresholds"]["elo_drop_threshold"] == 12

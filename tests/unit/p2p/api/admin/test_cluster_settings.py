@@ -10,7 +10,8 @@ from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.auth.principals import Principal
 from p2p.transport.server.error_responses import error_response
 from tests.support.builders.cluster_state import GAME, StateBuilder
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 CHANGE = "POST /admin/config"
 UNDO = "POST /admin/config/undo"
@@ -29,14 +30,14 @@ def client(node):
     return DirectClient(SettingsApi(node, SimpleNamespace(explicit={}, ignored={"seed": 5})).handlers)
 
 
-@in_virtual_time
+@threadless
 async def test_a_dry_run_or_a_repeated_change_makes_no_revision(node, client):
     for body, changed, revision in [(SEED | {"dry_run": True}, False, 1), (SEED, True, 2), (SEED, False, 2)]:
         result = await client.json(CHANGE, body)
         assert (result["changed"], result["revision"], node.state.settings.revision) == (changed, revision, revision)
 
 
-@in_virtual_time
+@threadless
 async def test_undo_goes_back_change_by_change_and_is_recorded_with_its_author(node, client):
     node.loop.join("peer")
     await client.json(CHANGE, SEED)
@@ -52,7 +53,7 @@ async def test_undo_goes_back_change_by_change_and_is_recorded_with_its_author(n
     ]
 
 
-@in_virtual_time
+@threadless
 async def test_an_invalid_outdated_or_refused_change_is_an_error(node, client):
     assert "seed" in await client.error(CHANGE, {"set": {"seed": "many"}})
     assert "revision 1, not 7" in await client.error(CHANGE, SEED | {"revision": 7}, 409)
@@ -61,21 +62,21 @@ async def test_an_invalid_outdated_or_refused_change_is_an_error(node, client):
 
 
 @pytest.mark.parametrize(("principal", "source"), [(Principal.ADMIN, "command line"), (Principal.VIEWER, "set")])
-@in_virtual_time
+@threadless
 async def test_the_sources_of_settings_are_hidden_from_viewers(client, principal, source):
     config = await client.json("GET /config/cluster", principal=principal)
     assert [setting["source"] for setting in config["settings"] if setting["key"] == "games"] == [source]
     assert (config["writable"], config["ignored"]) == (True, ["seed"])
 
 
-@in_virtual_time
+@threadless
 async def test_settings_cannot_change_before_the_initial_ones_are_stored(node, client):
     node.loop = StateBuilder()
     assert "initial settings" in await client.error(CHANGE, SEED, 503)
     assert await client.json("GET /config/history") == {"revisions": []}
 
 
-@in_virtual_time
+@threadless
 async def test_a_route_that_an_old_leader_lacks_is_explained_by_the_pending_upgrade(node):
     node.loop = StateBuilder(schema=1)
     explain = settings_old_leader_errors(node)[CHANGE].error

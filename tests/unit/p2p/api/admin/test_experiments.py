@@ -11,7 +11,8 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
 from tests.support.builders.cluster_state import GAME, KEY, A, StateBuilder
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 START = "POST /admin/experiments"
 RATE = "training.learning_rate"
@@ -33,7 +34,7 @@ def client(node):
     return DirectClient(ExperimentsApi(node, settings).handlers | settings.handlers)
 
 
-@in_virtual_time
+@threadless
 async def test_experiments_are_numbered_listed_newest_first_and_cancelled_once(client):
     assert (await client.json(START, TRAINING | {"dry_run": True}))["id"] == 0
     assert (await client.json(START, TRAINING | {"parent": "champion"}))["id"] == 1
@@ -46,7 +47,7 @@ async def test_experiments_are_numbered_listed_newest_first_and_cancelled_once(c
     assert "a match has no settings" in await client.error(f"{START}/2/adopt", status=409)
 
 
-@in_virtual_time
+@threadless
 async def test_a_bundled_parent_is_added_so_that_trials_can_fetch_it(node, client):
     expert = file_sha256(expert_net_path(KEY))
     node.intake.digests["expert"] = expert
@@ -54,7 +55,7 @@ async def test_a_bundled_parent_is_added_so_that_trials_can_fetch_it(node, clien
     assert expert in node.loop.learner().nets
 
 
-@in_virtual_time
+@threadless
 async def test_invalid_requests_are_explained(node, client):
     assert "give either" in await client.error(START)
     for name in ("7", "latest"):
@@ -63,7 +64,7 @@ async def test_invalid_requests_are_explained(node, client):
     assert "an experiment" in await client.error(START, status=409)
 
 
-@in_virtual_time
+@threadless
 async def test_an_adoption_notes_a_changed_base_and_can_be_undone_once(node, client):
     await client.json(START, TRAINING)
     await client.json(f"{START}/1/cancel")

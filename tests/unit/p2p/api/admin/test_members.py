@@ -4,7 +4,8 @@ import pytest
 
 from p2p.api.admin.members import member_admin_handlers, with_local_self_pause
 from p2p.membership.member_admin import MemberActionProgress
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
+from tests.support.system.threadless_loop import threadless
 
 
 class FakeMember:
@@ -36,7 +37,7 @@ class FakeMember:
         ("peer/drain", False, "leader"),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_a_node_pauses_and_resumes_itself_but_the_leader_ends_a_drain(path, is_draining, text):
     client = FakeMember(is_draining).client
     assert (await client.json(f"POST /admin/nodes/{path}"))["text"] == text

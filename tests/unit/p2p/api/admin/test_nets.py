@@ -15,7 +15,8 @@ from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, add_net_command
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
+from tests.support.system.threadless_loop import threadless
 
 ADD = "POST /admin/models"
 NET_A = {"game": GAME, "model_path": "a.pth"}
@@ -59,7 +60,7 @@ async def serving(node, exchange=None):
         yield DirectClient(nets.NetsApi(node, exchange, operations).handlers)
 
 
-@in_virtual_time
+@threadless
 async def test_a_slow_net_is_read_once_and_labelled_when_it_is_added(node):
     node.intake.read_s = 1.5 * nets.ADD_WAIT_S
     body = NET_B | {"name": "best", "note": " wide ", "default_name": "file"}
@@ -71,7 +72,7 @@ async def test_a_slow_net_is_read_once_and_labelled_when_it_is_added(node):
     assert len(node.intake.registered) == 1
 
 
-@in_virtual_time
+@threadless
 async def test_a_default_name_is_numbered_and_never_replaces_a_name(node):
     async with serving(node) as client:
         for body, default, expected in [
@@ -84,14 +85,14 @@ async def test_a_default_name_is_numbered_and_never_replaces_a_name(node):
             assert response["model"]["name"] == expected
 
 
-@in_virtual_time
+@threadless
 async def test_a_net_is_added_without_its_default_name_when_too_many_have_labels(node, monkeypatch):
     monkeypatch.setattr(net_labels, "LABELLED_MAX", 0)
     async with serving(node) as client:
         assert (await client.json(ADD, NET_A | {"default_name": "run"}))["model"]["name"] == ""
 
 
-@in_virtual_time
+@threadless
 async def test_a_taken_name_is_refused_before_the_net_is_added(node):
     async with serving(node) as client:
         await client.json(ADD, NET_A | {"name": "best"})
@@ -100,7 +101,7 @@ async def test_a_taken_name_is_refused_before_the_net_is_added(node):
     assert list(node.loop.learner().nets) == [A]
 
 
-@in_virtual_time
+@threadless
 async def test_labels_and_dry_runs_need_a_finalized_upgrade(node):
     node.loop = StateBuilder(schema=1)
     async with serving(node) as client:
@@ -111,7 +112,7 @@ async def test_labels_and_dry_runs_need_a_finalized_upgrade(node):
 
 
 @pytest.mark.parametrize(("error", "status"), [(FetchError("broken"), 404), (StorageError("broken"), 400), (None, 409)])
-@in_virtual_time
+@threadless
 async def test_a_net_that_cannot_be_fetched_read_or_committed_is_refused(node, error, status):
     node.intake.error = error
     node.refusal = "broken"
@@ -119,7 +120,7 @@ async def test_a_net_that_cannot_be_fetched_read_or_committed_is_refused(node, e
         assert "broken" in await client.error(ADD, NET_A, status)
 
 
-@in_virtual_time
+@threadless
 async def test_a_label_changes_only_the_fields_that_are_sent(node):
     node.loop.do(add_net_command(A))
     async with serving(node) as client:
@@ -132,7 +133,7 @@ async def test_a_label_changes_only_the_fields_that_are_sent(node):
             assert (model["name"], model["note"]) == expected
 
 
-@in_virtual_time
+@threadless
 async def test_a_dry_run_is_shared_only_with_another_dry_run_of_the_same_net(node):
     node.loop.add_candidate(C)
     node.loop.do(add_net_command(A, 2))
@@ -145,7 +146,7 @@ async def test_a_dry_run_is_shared_only_with_another_dry_run_of_the_same_net(nod
     assert repeated == first != other
 
 
-@in_virtual_time
+@threadless
 async def test_a_download_waits_until_the_net_has_arrived_from_a_peer(node, monkeypatch):
     async def send_file(_request, path, _sha256, _meter, headers):
         return web.Response(body=path.read_bytes(), headers=headers)
@@ -161,7 +162,7 @@ async def test_a_download_waits_until_the_net_has_arrived_from_a_peer(node, monk
     assert exchange.refreshed == {"peer"}
 
 
-@in_virtual_time
+@threadless
 async def test_a_net_that_no_live_node_holds_is_not_found(node):
     node.loop.do(add_net_command(A))
     async with serving(node, FakeExchange(node, "offline")) as client:

@@ -23,9 +23,10 @@ from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, training
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.lone_node import build_facade
 from tests.support.nodes.unstarted_node import unstarted_node
+from tests.support.system.threadless_loop import loop_time, threadless
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
 
@@ -80,20 +81,20 @@ async def queue_job(leader, client, kind, **fields):
     return leader.loop.job(response["job"])
 
 
-@in_virtual_time
+@threadless
 async def test_requested_selfplay_is_spread_over_the_nodes_unless_one_is_named(leader, client):
     jobs = [await queue_job(leader, client, "selfplay", num_games=7, node=node) for node in (None, None, "peer")]
     assert [(job.pinned_node, job.task.games) for job in jobs] == [("here", 7), ("peer", 7), ("peer", 7)]
 
 
-@in_virtual_time
+@threadless
 async def test_training_can_be_pinned_and_does_not_wait_for_unrelated_jobs(leader, client):
     leader.loop.start_selfplay()
     leader.loop.enqueue_training(OTHER_GAME)
     assert (await queue_job(leader, client, "train", node="peer")).pinned_node == "peer"
 
 
-@in_virtual_time
+@threadless
 async def test_selfplay_that_cannot_run_is_refused_with_the_reason(leader, client):
     route = "POST /admin/selfplay"
     leader.unfit_nodes = {"peer": "its disk is full"}
@@ -106,7 +107,7 @@ async def test_selfplay_that_cannot_run_is_refused_with_the_reason(leader, clien
     assert "on a chosen node" in await client.error(route, HEX8, 409)
 
 
-@in_virtual_time
+@threadless
 async def test_the_ranking_shows_each_nodes_plan_for_the_requested_job(leader, client):
     leader.unfit_nodes = {"peer": "its disk is full"}
     leader.loop.count_games(10)
@@ -118,7 +119,7 @@ async def test_the_ranking_shows_each_nodes_plan_for_the_requested_job(leader, c
     assert (here["parts"]["locality"], here["next_config"]) == (0, None)
 
 
-@in_virtual_time
+@threadless
 async def test_job_folders_are_cleaned_only_after_this_session_has_joined(leader, client):
     route = "POST /admin/jobs/cleanup"
     leader.jobs.cleanup_completed_jobs = lambda _state: ("selfplay-1",)
@@ -130,7 +131,7 @@ async def test_job_folders_are_cleaned_only_after_this_session_has_joined(leader
     await client.error(route, status=503)
 
 
-@in_virtual_time
+@threadless
 async def test_an_export_replaces_the_previous_one_unless_it_is_empty(leader):
     async def export(letters):
         async def fetch_replay_window(_game):
@@ -168,8 +169,8 @@ class FakeReplicator:
 
 
 @pytest.mark.parametrize(("what", "done", "files"), [("games", True, 2), ("all", False, 4)])
-@in_virtual_time
+@threadless
 async def test_a_sync_counts_its_own_files_within_one_time_limit(what, done, files):
     exchange = SimpleNamespace(replicators=[FakeReplicator("models"), FakeReplicator("games")], live_peers=set)
     result = await DirectClient(file_sync_handlers(exchange)).json("POST /admin/sync", {"what": what})
-    assert (result["done"], result["files"], now()) == (done, files, SYNC_WAIT_S)
+    assert (result["done"], result["files"], loop_time()) == (done, files, SYNC_WAIT_S)

@@ -6,7 +6,8 @@ from pydantic import RootModel
 
 from p2p.api.admin.schema_upgrade import FINALIZE, schema_upgrade_handlers, upgrade_old_leader_errors
 from p2p.transport.server.error_responses import RequestError, error_response
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
+from tests.support.system.threadless_loop import threadless
 
 
 class FakeUpgrade:
@@ -34,7 +35,7 @@ class FakeUpgrade:
 @pytest.mark.parametrize(
     ("is_leader_old", "status", "expected"), [(False, 200, "leader"), (False, 503, "own"), (True, 200, "own")]
 )
-@in_virtual_time
+@threadless
 async def test_the_status_comes_from_a_leader_that_is_current_and_responding(is_leader_old, status, expected):
     async def leader(_request):
         return web.json_response("leader", status=status)
@@ -43,14 +44,14 @@ async def test_the_status_comes_from_a_leader_that_is_current_and_responding(is_
     assert await client.json("GET /upgrade") == expected
 
 
-@in_virtual_time
+@threadless
 async def test_the_settings_are_stored_before_a_finalization_is_confirmed():
     upgrade = FakeUpgrade()
     await DirectClient(schema_upgrade_handlers(upgrade, None, upgrade.seed_settings)).json(FINALIZE)
     assert upgrade.steps == ["finalize", "seed"]
 
 
-@in_virtual_time
+@threadless
 async def test_a_finalization_under_an_old_leader_names_the_outdated_members():
     rewriters = upgrade_old_leader_errors(FakeUpgrade(is_leader_old=True))[FINALIZE]
     with pytest.raises(RequestError, match="outdated"):

@@ -16,7 +16,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.registry.model_files import SIZE_MAX
 from tests.support.builders.cluster_state import GAME, KEY, OTHER_GAME, A
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
+from tests.support.system.threadless_loop import loop_time, threadless
 
 SHA256 = hashlib.sha256(b"net").hexdigest()
 START = "POST /admin/uploads"
@@ -38,7 +39,7 @@ def node(tmp_path, monkeypatch):
 
 @asynccontextmanager
 async def serving(node):
-    api = uploads.UploadsApi(node, now)
+    api = uploads.UploadsApi(node, loop_time)
     async with in_background(api.service.run(lambda: None)):
         yield DirectClient(api.handlers)
 
@@ -48,7 +49,7 @@ async def start_upload(client, **fields):
     return f"/admin/uploads/{upload['id']}"
 
 
-@in_virtual_time
+@threadless
 async def test_an_upload_completes_once_all_chunks_have_arrived(node):
     async with serving(node) as client:
         path = await start_upload(client, game=GAME, sha256=SHA256)
@@ -63,7 +64,7 @@ async def test_an_upload_completes_once_all_chunks_have_arrived(node):
 
 
 @pytest.mark.parametrize(("fields", "message"), [({"sha256": A}, "damaged"), ({"game": OTHER_GAME}, "another game")])
-@in_virtual_time
+@threadless
 async def test_an_upload_that_differs_from_its_announcement_is_discarded(node, fields, message):
     async with serving(node) as client:
         path = await start_upload(client, **fields)
@@ -76,7 +77,7 @@ async def test_an_upload_that_differs_from_its_announcement_is_discarded(node, f
     ("stored", "game", "expected"),
     [(b"net", GAME, (True, 3)), (b"bad", GAME, (False, 0)), (b"net", OTHER_GAME, (False, 0))],
 )
-@in_virtual_time
+@threadless
 async def test_only_an_intact_copy_for_the_same_game_saves_the_transfer(node, stored, game, expected):
     node.store_net(SHA256, stored)
     async with serving(node) as client:
@@ -84,7 +85,7 @@ async def test_only_an_intact_copy_for_the_same_game_saves_the_transfer(node, st
     assert (upload["done"], upload["received_bytes"]) == expected
 
 
-@in_virtual_time
+@threadless
 async def test_an_upload_must_fit_the_size_limits_and_the_disk_reserve(node):
     node.settings = build_settings(node={"disk_floor_gb": 101})
     async with serving(node) as client:
@@ -93,9 +94,9 @@ async def test_an_upload_must_fit_the_size_limits_and_the_disk_reserve(node):
         assert "too full" in await client.error(START, {"size_bytes": 3}, 503)
 
 
-@in_virtual_time
+@threadless
 async def test_an_abandoned_upload_is_deleted(node):
-    assert uploads.UploadsApi(node, now).service.progress_s > uploads.CLEANUP_S
+    assert uploads.UploadsApi(node, loop_time).service.progress_s > uploads.CLEANUP_S
     async with serving(node) as client:
         path = await start_upload(client)
         await client.json(f"POST {path}", b"ne")
@@ -103,7 +104,7 @@ async def test_an_abandoned_upload_is_deleted(node):
     assert list(node.folder.incoming_nets.iterdir()) == []
 
 
-@in_virtual_time
+@threadless
 async def test_operations_are_bounded_and_a_result_that_nobody_collects_expires(monkeypatch):
     monkeypatch.setattr(uploads, "OPERATIONS_MAX", 1)
     operations = uploads.PolledOperations()
@@ -117,7 +118,7 @@ async def test_operations_are_bounded_and_a_result_that_nobody_collects_expires(
         assert await operations.start_or_poll("third", work)
 
 
-@in_virtual_time
+@threadless
 async def test_operations_end_with_their_service():
     operations = uploads.PolledOperations()
     forever = asyncio.Event().wait

@@ -7,7 +7,8 @@ import pytest
 from p2p.api.peer import connection_relay
 from p2p.auth.lanes import Lane
 from p2p.transport.server.error_responses import CLIENT_GONE, RequestError
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
+from tests.support.system.threadless_loop import threadless
 
 UPGRADE = {"headers": {"Upgrade": "tcp"}, "secure": False, "sender": "n1"}
 
@@ -26,7 +27,7 @@ class FullRelay:
         return SimpleNamespace(close=lambda: self.closed.append((node, lane)))
 
 
-@in_virtual_time
+@threadless
 async def test_relaying_needs_an_upgrade_over_plain_http_and_free_capacity():
     client = FullRelay().client
     await client.error("GET /cluster/relay", status=426, **UPGRADE | {"headers": {}})
@@ -35,7 +36,7 @@ async def test_relaying_needs_an_upgrade_over_plain_http_and_free_capacity():
 
 
 @pytest.mark.parametrize("transport", [None, SimpleNamespace(is_closing=lambda: True)])
-@in_virtual_time
+@threadless
 async def test_a_claimed_connection_is_closed_if_its_caller_has_gone(transport):
     relay = FullRelay()
     response = await relay.client.send(f"GET /cluster/relay/n2?lane={Lane.CONTROL}", transport=transport, **UPGRADE)

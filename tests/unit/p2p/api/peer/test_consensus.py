@@ -20,8 +20,9 @@ from p2p.consensus.nonvoter.polling_replica import NonVoterConsensus, NonVoterTi
 from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchRequest
 from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
 from tests.support.builders.cluster_state import StateBuilder
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
+from tests.support.system.threadless_loop import threadless
 from tests.support.system.waiting import DEADLINE_S
 
 TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=DEADLINE_S)
@@ -172,7 +173,7 @@ class IdleVoter:
         return 3
 
 
-@in_virtual_time
+@threadless
 async def test_a_watch_is_limited_in_time_and_registers_a_node_with_a_copy():
     voter = IdleVoter()
     await voter.client.json("GET /cluster/watch?since=2&wait=9999&copied=2", sender="n1")
@@ -183,7 +184,7 @@ async def test_a_watch_is_limited_in_time_and_registers_a_node_with_a_copy():
         await voter.client.error(f"GET /cluster/watch?since={number}")
 
 
-@in_virtual_time
+@threadless
 async def test_a_voter_that_is_behind_the_sender_does_not_check_its_command():
     command = StateBuilder().command(RemoveMember(node="n1"), "n1/1/X", 1).model_dump(mode="json")
     assert "is behind" in await IdleVoter().client.error("POST /cluster/propose?version=4", command, 503, sender="n1")

@@ -3,7 +3,8 @@
 from p2p.api.peer.distributed_training import checkpoint_copy_handlers
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import A
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
+from tests.support.system.threadless_loop import threadless
 
 
 class FullReplicator:
@@ -14,7 +15,7 @@ class FullReplicator:
         return None
 
 
-@in_virtual_time
+@threadless
 async def test_a_failed_copy_is_reported():
     client = DirectClient(checkpoint_copy_handlers(FullReplicator()))
     ref = {"sha256": A, "size_bytes": 1, "step": 1}

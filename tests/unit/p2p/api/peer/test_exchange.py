@@ -7,11 +7,12 @@ import pytest
 from p2p.api.peer.exchange import game_handover_handlers, shard_copy_handlers
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, A
-from tests.support.nodes.direct_calls import DirectClient, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient
+from tests.support.system.threadless_loop import threadless
 
 
 @pytest.mark.parametrize(("kind", "is_full"), [("match", False), ("shard", True)])
-@in_virtual_time
+@threadless
 async def test_an_offer_is_refused_unless_it_is_a_shard_that_fits(kind, is_full):
     async def accept(*_):
         return not is_full
@@ -22,7 +23,7 @@ async def test_an_offer_is_refused_unless_it_is_a_shard_that_fits(kind, is_full)
     assert bool(response["error"]["details"]) == is_full
 
 
-@in_virtual_time
+@threadless
 async def test_unfinished_games_that_cannot_be_stored_stay_with_their_node():
     async def fail(*_):
         raise StorageError("the disk is full")

@@ -7,12 +7,13 @@ import pytest
 from p2p.api.public.champion_provider import NodeChampionProvider
 from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 OLD, NEW = (hashlib.sha256(content).hexdigest() for content in (b"old", b"new"))
 
 
-@in_virtual_time
+@threadless
 async def test_the_previous_champion_plays_until_the_new_net_arrives_but_is_not_handed_out(tmp_path):
     node = FakeLeader(tmp_path)
     provider = NodeChampionProvider(node)

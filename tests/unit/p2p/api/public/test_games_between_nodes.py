@@ -21,8 +21,9 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard_io import write_shard
 from tests.support.builders.cluster_state import A, B, selfplay
 from tests.support.builders.played_games import played_games, shard_metadata
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.threadless_loop import threadless
 from tests.unit.jobs.test_gauntlet_job import quick, run_of
 
 HERE, THERE, GONE = "here", "there", "gone"
@@ -181,7 +182,7 @@ class NodeWithoutGames(FakeLeader):
         return WorkerHttpResponse(404, b'{"message": "not here", "node": "", "stem": ""}')
 
 
-@in_virtual_time
+@threadless
 async def test_nodes_with_recent_matches_are_queried_first_and_the_page_ends_at_the_newest_cursor(tmp_path):
     node = NodeWithoutGames(tmp_path)
     node.loop.force_promote(A)
@@ -191,7 +192,7 @@ async def test_nodes_with_recent_matches_are_queried_first_and_the_page_ends_at_
     assert [peer for peer, _ in node.asked] == ["b", "a", "c"]
 
 
-@in_virtual_time
+@threadless
 async def test_live_games_are_requested_only_from_live_nodes_that_are_playing(tmp_path):
     node = NodeWithoutGames(tmp_path)
     for peer in ("a", "dead"):
@@ -203,7 +204,7 @@ async def test_live_games_are_requested_only_from_live_nodes_that_are_playing(tm
     assert node.asked == [("a", "/games/live")]
 
 
-@in_virtual_time
+@threadless
 async def test_decisive_positions_are_requested_from_the_node_that_played_the_gauntlet(tmp_path):
     node = NodeWithoutGames(tmp_path)
     for peer, net in [("a", A), ("b", B)]:

@@ -16,8 +16,9 @@ from p2p.api.public.jobs import job_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
 from p2p.transport.client.signed_calls import CallRefusedError
 from tests.support.builders.cluster_state import NODE, StateBuilder, digest, single_node, training_outcome
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.system.threadless_loop import threadless
 
 STREAM = {"Accept": "text/event-stream"}
 
@@ -210,7 +211,7 @@ def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
     run_with_client(build_server_parts(FakeFacade(loop)), use)
 
 
-@in_virtual_time
+@threadless
 async def test_a_run_without_points_has_an_empty_curve_only_while_it_is_active(tmp_path):
     node = FakeLeader(tmp_path)
     client = DirectClient(job_handlers(node, PeerQueryForwarder("here", node)))
@@ -222,7 +223,7 @@ async def test_a_run_without_points_has_an_empty_curve_only_while_it_is_active(t
         assert await client.json(f"GET /jobs/{job}/curve") == {"points": [], "steps": steps}
 
 
-@in_virtual_time
+@threadless
 async def test_the_curve_of_a_run_on_an_unreachable_node_comes_from_the_state(tmp_path):
     node = FakeLeader(tmp_path)
     node.loop.node = "peer"

@@ -2,10 +2,11 @@
 
 from p2p.api.public.learning_curves import curves_handlers
 from tests.support.builders.cluster_state import GAME, OTHER_GAME
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 
-@in_virtual_time
+@threadless
 async def test_the_curves_default_to_the_clusters_first_game(tmp_path):
     client = DirectClient(curves_handlers(FakeLeader(tmp_path)))
     assert (await client.json("GET /curves"))["game"] == GAME

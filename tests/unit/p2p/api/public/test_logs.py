@@ -9,7 +9,8 @@ from managers.jobs.log_tails import LogTail, LogTailStore
 from p2p.api.public.logs import FOLLOW_S, QUIET_POLLS, LogsApi
 from p2p.api.query_forwarder import PeerQueryForwarder
 from tests.support.builders.cluster_state import selfplay
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
+from tests.support.system.threadless_loop import threadless
 
 SECRET = "a-secret-of-a-test"
 
@@ -45,7 +46,7 @@ def node(tmp_path):
     return LogNode(tmp_path)
 
 
-@in_virtual_time
+@threadless
 async def test_only_a_tail_from_the_jobs_current_node_stands_in_for_its_log(node):
     route = f"GET /jobs/{node.job}/log"
     node.save_tail("earlier", fence=1, node="former")
@@ -62,7 +63,7 @@ async def test_only_a_tail_from_the_jobs_current_node_stands_in_for_its_log(node
     assert (await node.client.json(route, sender="peer"))["lines"] == []
 
 
-@in_virtual_time
+@threadless
 async def test_the_longest_tail_of_each_attempt_is_collected_from_the_holders(node):
     path = f"/jobs/{node.job}/log-tails"
     node.loop.join("holder")
@@ -74,7 +75,7 @@ async def test_the_longest_tail_of_each_attempt_is_collected_from_the_holders(no
         assert ([tail["lines"][0] for tail in response["tails"]], response["unavailable"]) == (expected, ["peer"])
 
 
-@in_virtual_time
+@threadless
 async def test_a_node_stores_a_tail_only_for_an_attempt_that_it_has_run(node):
     for sender, fence, status in [
         ("peer", 999, 503),
@@ -89,7 +90,7 @@ async def test_a_node_stores_a_tail_only_for_an_attempt_that_it_has_run(node):
     assert SECRET not in str(tail)
 
 
-@in_virtual_time
+@threadless
 async def test_a_stream_resumes_at_its_last_event_and_sends_heartbeats_during_an_outage(node):
     path = f"/jobs/{node.job}/log"
     node.peer_responses["peer", f"{path}?from=7"] = {"lines": ["a"], "next": 9, "ended": False, "node": "peer"}
@@ -99,7 +100,7 @@ async def test_a_stream_resumes_at_its_last_event_and_sends_heartbeats_during_an
     assert node.streamed == [b"id: 9", b": heartbeat"]
 
 
-@in_virtual_time
+@threadless
 async def test_a_node_serves_its_own_log_and_never_passes_it_off_as_anothers(node):
     await node.client.error("GET /nodes/here/log", status=404)
     node.folder.node_log.parent.mkdir()

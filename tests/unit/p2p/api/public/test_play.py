@@ -17,7 +17,8 @@ from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import ModelRegistry
 from tests.support.builders.champion_ratings import bundled_result, rate_champion
 from tests.support.builders.cluster_state import GAME, digest, single_node
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import threadless
 
 
 def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(monkeypatch):
@@ -105,13 +106,13 @@ def new_game(who="person", **search):
         ("expert", {"seconds": 2}, (None, 2, True)),
     ],
 )
-@in_virtual_time
+@threadless
 async def test_only_nets_and_the_heuristic_take_a_search_limit(tmp_path, who, search, expected):
     seat = (await EchoingPlay(tmp_path).json("POST /play", new_game(who, **search)))["agents"][0]["row"]
     assert (seat["sims"], seat["seconds"], "search" in seat) == expected
 
 
-@in_virtual_time
+@threadless
 async def test_the_champion_plays_once_it_exists_and_its_file_is_here(tmp_path):
     play = EchoingPlay(tmp_path)
     assert "no champion yet" in await play.error("POST /play", new_game("champion"), 409)
@@ -125,7 +126,7 @@ async def test_the_champion_plays_once_it_exists_and_its_file_is_here(tmp_path):
     assert "choose a game" in await play.error("GET /play/players")
 
 
-@in_virtual_time
+@threadless
 async def test_a_game_starts_from_a_recorded_position_of_the_same_configuration(tmp_path):
     play = EchoingPlay(tmp_path)
     body = new_game() | {"from": {"id": "g", "ply": 1}}
@@ -135,14 +136,14 @@ async def test_a_game_starts_from_a_recorded_position_of_the_same_configuration(
     assert "3 seats, not 2" in await play.error("POST /play", body | {"game": "hex8_3p"})
 
 
-@in_virtual_time
+@threadless
 async def test_only_a_finished_game_is_reviewed(tmp_path):
     play = EchoingPlay(tmp_path)
     assert (await play.json("POST /reviews/g"))["plies"] == ["a", "b"]
     assert "still being played" in await play.error("POST /puzzles/live", status=409)
 
 
-@in_virtual_time
+@threadless
 async def test_actions_without_options_refuse_them(tmp_path):
     for path in ("/reviews/g", "/play/g/undo"):
         await EchoingPlay(tmp_path).error(f"POST {path}", {"plies": 2})

@@ -20,8 +20,9 @@ from p2p.transport.server.json_io import raw_json_response
 from tests.support.builders.champion_ratings import build_status
 from tests.support.builders.cluster_state import GAME, A
 from tests.support.builders.statuses import game_status, status
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
 from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.system.threadless_loop import threadless
 from tests.unit.managers.deciders.scheduling.test_child_jobs import SharedRun
 
 
@@ -119,7 +120,7 @@ class RefreshingNode(FakeLeader):
 
 
 @pytest.mark.parametrize("path", ["/status", "/advice"])
-@in_virtual_time
+@threadless
 async def test_a_change_shows_in_the_next_response(tmp_path, path):
     node = RefreshingNode(tmp_path)
     client = DirectClient(
@@ -130,7 +131,7 @@ async def test_a_change_shows_in_the_next_response(tmp_path, path):
     assert "a power cut" in (await client.send(f"GET {path}")).text
 
 
-@in_virtual_time
+@threadless
 async def test_metrics_use_a_stored_baseline_and_show_spending_only_to_users(tmp_path):
     node = RefreshingNode(tmp_path)
     node.loop.add_champion(A)

@@ -3,10 +3,11 @@
 from managers.rental.ledger import Ledger
 from p2p.api.public.summary import summary_handlers
 from p2p.api.query_forwarder import PeerQueryForwarder
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_virtual_time, now
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader
+from tests.support.system.threadless_loop import loop_time, threadless
 
 
-@in_virtual_time
+@threadless
 async def test_the_leaders_summary_is_passed_on_if_it_can_be_read(tmp_path):
     node = FakeLeader(tmp_path)
 
@@ -15,7 +16,7 @@ async def test_the_leaders_summary_is_passed_on_if_it_can_be_read(tmp_path):
 
     node.refresh_if_stale = learn_of_leader
     ledger = Ledger(cluster="abcdef12", node="here")
-    client = DirectClient(summary_handlers(node, PeerQueryForwarder("here", node), lambda: ledger, now))
+    client = DirectClient(summary_handlers(node, PeerQueryForwarder("here", node), lambda: ledger, loop_time))
     await client.error("GET /summary?period=lately")
     own = await client.json("GET /summary", sender="peer")
     assert node.asked == []

@@ -15,7 +15,8 @@ from p2p.api.public.nodes import build_cluster_usage
 from p2p.api.query_forwarder import PeerQueryForwarder
 from tests.support.builders.cluster_state import selfplay, single_node
 from tests.support.builders.statuses import node_row
-from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background, in_virtual_time
+from tests.support.nodes.direct_calls import DirectClient, FakeLeader, in_background
+from tests.support.system.threadless_loop import threadless
 
 DAY_S = 86_400
 
@@ -96,7 +97,7 @@ class UsageNode(FakeLeader):
         return [point for point in stored if point.at >= since]
 
 
-@in_virtual_time
+@threadless
 async def test_the_leader_records_recent_heartbeats_and_stands_in_for_a_node_that_is_down(tmp_path, monkeypatch):
     monkeypatch.setattr(nodes, "time", SimpleNamespace(monotonic=lambda: DAY_S))
     node = UsageNode(tmp_path, "here")
@@ -118,14 +119,14 @@ async def test_the_leader_records_recent_heartbeats_and_stands_in_for_a_node_tha
     assert "Recorded by here" in recorded["note"]
 
 
-@in_virtual_time
+@threadless
 async def test_a_node_shows_its_own_samples_of_the_requested_hours(tmp_path):
     client = UsageNode(tmp_path, "here").client
     assert [point["cpu"] for point in (await client.json("GET /nodes/here/usage?hours=1"))["samples"]] == [80]
     await client.error("GET /nodes/stranger/usage", status=404)
 
 
-@in_virtual_time
+@threadless
 async def test_a_silent_node_is_not_called_and_a_forwarded_query_goes_no_further(tmp_path):
     node = UsageNode(tmp_path, "peer")
     await node.client.json("GET /nodes/peer/usage", sender="silent")
@@ -133,7 +134,7 @@ async def test_a_silent_node_is_not_called_and_a_forwarded_query_goes_no_further
     assert node.asked == [("peer", "/nodes/silent/usage?hours=2")]
 
 
-@in_virtual_time
+@threadless
 async def test_an_older_leaders_list_of_nodes_supplies_the_current_figures(tmp_path):
     node = UsageNode(tmp_path, "peer")
     rows = [

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -265,6 +266,8 @@ def run_process(monkeypatch, *messages):
     dialled, dialled_end = socket.socketpair()
 
     async def run():
+        clock = SimpleNamespace(monotonic=asyncio.get_running_loop().time)
+        monkeypatch.setattr("p2p.consensus.process.main_loop.time", clock)
         process = asyncio.create_task(run_raft_process(control_end, dialled_end))
         dialled.close()
         for message in messages:

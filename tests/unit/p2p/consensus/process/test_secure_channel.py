@@ -293,9 +293,12 @@ def test_a_channel_never_shows_its_keys():
     assert "key" not in repr(SecureChannel(voter_identity(A), KEYS.get, lambda count: b"k" * count)).lower()
 
 
-def test_a_node_refuses_its_own_name_and_agrees_on_the_version_of_an_older_peer(monkeypatch):
+def test_a_node_refuses_its_own_name():
     with pytest.raises(ChannelError, match="same name"):
         accepting_channel().receive(dialing_channel(voter_identity(B)).start_handshake())
+
+
+def test_a_node_agrees_on_the_version_of_an_older_peer(monkeypatch):
     newer = accepting_channel()
     monkeypatch.setattr("p2p.consensus.process.secure_channel.VERSIONS", (1, 2))
     older = dialing_channel()

@@ -7,6 +7,7 @@ from pysyncobj.config import FAIL_REASON
 
 from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_conversion
 from p2p.consensus.raft.effects import (
+    DivergenceKind,
     PayloadsCommitted,
     ProposalFailed,
     RaftRole,
@@ -393,6 +394,7 @@ def test_a_voter_refuses_to_truncate_applied_entries():
     hand.append(1, BASE, entry(4, 1), commit=5)
     hand.append(1, (5, 1), entry(6, 1), commit=6)
     assert hand.applied == [b"4", b"5", b"6"]
+    assert divergences(hand) == [("a", DivergenceKind.REFUSED_TRUNCATION)] * 2
 
 
 def test_a_voter_that_is_catching_up_learns_that_its_proposal_was_refused():

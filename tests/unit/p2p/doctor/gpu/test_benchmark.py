@@ -22,7 +22,8 @@ from p2p.doctor.gpu.benchmark import (
 from p2p.doctor.gpu.results import AllReduceResult, JobThroughput, ThermalStats
 from tests.support.builders.cluster_state import A
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time
+from tests.support.nodes.scripted_parts import threadless_with_monotonic
+from tests.support.system.threadless_loop import loop_time
 
 GIB = 1 << 30
 LEAK_BYTES = 1000  # of each selfplay process, at each change of net
@@ -95,7 +96,7 @@ class FakeJob:
         self.ended.set()
 
     def usage(self):
-        return JobUsage(0, elapsed_s() / 2, 0.0)
+        return JobUsage(0, loop_time() / 2, 0.0)
 
 
 class FakeMachine:
@@ -146,8 +147,9 @@ def machine(tmp_path, monkeypatch):
     assert [name for name, job in machine.jobs.items() if not job.ended.is_set()] == []
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
+    tasks_before = asyncio.all_tasks()
     machine.gpus = (FIRST, SECOND, BROKEN)
     report = await machine.benchmark(3, training={"batch_size": 64, "threads": 2}, selfplay={"sims": 48}).run()
     first, second, broken = report.gpus
@@ -167,7 +169,7 @@ async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
     assert "it fell off the bus" in broken.net.trouble
     assert [stage.split()[0] for stage in machine.stages] == ["checking", "1", "2", "3", "4", "5"]
     assert not machine.jobs["selfplay-0"].spec["may_compile"]
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert asyncio.all_tasks() == tasks_before
 
 
 @pytest.mark.parametrize(
@@ -179,7 +181,7 @@ async def test_each_gpu_is_measured_with_its_jobs_alone_and_together(machine):
         ({"selfplay-1": "hangs"}, 1, ""),
     ],
 )
-@on_virtual_time
+@threadless_with_monotonic
 async def test_faulty_selfplay_is_reported_but_one_slow_starter_is_only_left_out(machine, faults, jobs, trouble):
     machine.faults = faults
     (gpu,) = (await machine.benchmark(8).run()).gpus
@@ -187,7 +189,7 @@ async def test_faulty_selfplay_is_reported_but_one_slow_starter_is_only_left_out
     assert "selfplay-2" not in machine.jobs
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_changes_of_net_do_not_count_while_batches_are_growing(machine):
     machine.faults = {"selfplay-0": "grows"}
     machine.host_bytes = GIB
@@ -198,7 +200,7 @@ async def test_changes_of_net_do_not_count_while_batches_are_growing(machine):
 
 
 @pytest.mark.parametrize(("exclusive", "limit"), [(False, "gpu_memory"), (True, "exclusive")])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_gpu_without_free_memory_gets_no_jobs(machine, exclusive, limit):
     machine.gpus = (replace(FIRST, memory_free_bytes=1000, exclusive=exclusive),)
     (gpu,) = (await machine.benchmark(1).run()).gpus
@@ -210,7 +212,7 @@ async def test_a_gpu_without_free_memory_gets_no_jobs(machine, exclusive, limit)
 @pytest.mark.parametrize(
     ("fault", "trouble"), [("crashes", "does not run on this GPU: CUDA error"), ("hangs", "not finished after 16 s")]
 )
-@on_virtual_time
+@threadless_with_monotonic
 async def test_the_bare_net_gets_the_spare_time_and_no_job_runs_where_it_fails(machine, fault, trouble):
     machine.faults = {"net-0": fault}
     report = await machine.benchmark().run()
@@ -219,14 +221,14 @@ async def test_the_bare_net_gets_the_spare_time_and_no_job_runs_where_it_fails(m
     assert report.all_reduce is None
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_failed_preparations_end_the_benchmark(machine):
     machine.faults = {"games": "crashes"}
     with pytest.raises(BenchmarkError, match="cannot set up the test: CUDA error"):
         await machine.benchmark().run()
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_an_all_reduce_uses_only_whole_gpus_and_has_a_time_limit(machine):
     machine.faults = {"all-reduce": "hangs"}
     result = await machine.benchmark().check_all_reduce([FIRST, SECOND, Gpu(2, uuid="MIG-2")])

@@ -8,7 +8,7 @@ import pytest
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from p2p.doctor.gpu.monitors import SAMPLE_S, GpuLoadMonitor, JobMonitor
 from p2p.doctor.gpu.results import ThermalStats
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.nodes.scripted_parts import threadless_with_monotonic
 
 DEVICE = {"event": "device", "device": "GPU-0"}
 PROGRESS = {"event": "progress"}
@@ -19,7 +19,7 @@ STANDBY = {"event": "progress", "standby": 1}
     ("reports", "is_computing"),
     [([DEVICE, PROGRESS], True), ([DEVICE, STANDBY, PROGRESS], False), ([PROGRESS, STANDBY, DEVICE], False)],
 )
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_job_is_computing_once_it_has_reported_a_device_and_progress_since_standby(reports, is_computing):
     async def stream():
         for report in reports:
@@ -44,7 +44,7 @@ def test_a_batch_grows_until_the_report_after_its_announcement(since, has_grown)
     assert monitor.has_batch_grown(since) == has_grown
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_heat_is_the_highest_temperature_and_the_share_of_throttled_readings():
     readings = (Gpu(0, uuid="GPU-0", celsius=celsius, slowed_by_heat=celsius == 90) for celsius in (60, 90, None, 70))
     monitor = GpuLoadMonitor(lambda: GpuSnapshot((next(readings),)))

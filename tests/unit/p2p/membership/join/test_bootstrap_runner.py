@@ -37,7 +37,8 @@ from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.admission import build_admission
 from tests.support.nodes.in_process_mesh import node_key
-from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 
 WALL = 1_700_000_000.0
@@ -273,7 +274,7 @@ def test_who_was_let_in_in_vain_says_why_and_waits_before_it_asks_again():
     run_virtual(run())
 
 
-@on_virtual_time
+@threadless
 async def test_a_waiting_node_reports_its_state_and_limits_concurrent_proposals():
     net = Net()
     adoption = AdoptedClusterId(cluster_id="d" * 32, proposer="a")
@@ -293,8 +294,9 @@ async def test_a_waiting_node_reports_its_state_and_limits_concurrent_proposals(
         assert json.loads((await handlers["GET /status"](None)).text)["cluster_id"] == adoption.cluster_id
 
 
-@on_virtual_time
+@threadless
 async def test_an_admitted_node_has_checked_its_address_and_keeps_own_members_as_contacts_voters_first():
+    tasks_before = asyncio.all_tasks()
     net = Net()
     cluster = net.member("m")
     for name in ("w", "guest.00aabbcc", "v"):
@@ -303,7 +305,7 @@ async def test_an_admitted_node_has_checked_its_address_and_keeps_own_members_as
     entry = await net.enter("a", "m:1")
     assert [contact.node for contact in entry.contacts] == ["v", "m", "w"]
     assert net.located["a"] == ([], ["m:1"])
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert asyncio.all_tasks() == tasks_before
 
 
 @pytest.mark.parametrize(
@@ -314,16 +316,16 @@ async def test_an_admitted_node_has_checked_its_address_and_keeps_own_members_as
         ([Refusal("old_session", 409, "old", {"session": 5.0})] * SESSIONS_TRIED_MAX, "as outdated"),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_an_unclear_refusal_is_shown_and_retried_after_a_pause(refusals, reason):
     net = Net(refusals=list(refusals))
     net.member("m")
     await net.enter("a", "m:1")
     assert net.said[-1].endswith(reason)
-    assert elapsed_s() >= JOIN_PAUSE_S
+    assert loop_time() >= JOIN_PAUSE_S
 
 
-@on_virtual_time
+@threadless
 async def test_a_member_that_has_changed_its_cluster_does_not_count_but_a_newly_named_one_does():
     net = Net(refusals=[Refusal("refused", 409, "later")])
     cluster = net.member("m")

@@ -9,7 +9,7 @@ import pytest
 from p2p.membership.addresses.dial_back import KeyProofRequest
 from p2p.membership.join import client
 from p2p.membership.join.client import KeyProofClient, PeerError
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 REQUEST = KeyProofRequest(nonce="0" * 32)
 
@@ -38,7 +38,7 @@ def http(monkeypatch):
         ("busy", "a:1: try later"),
     ],
 )
-@on_virtual_time
+@threadless
 async def test_a_refusal_keeps_its_code_and_details_and_comes_with_advice(http, code, advice):
     http.status = 400
     http.content = json.dumps({"error": {"code": code, "message": "try later", "details": {"leader": "b"}}}).encode()
@@ -50,7 +50,7 @@ async def test_a_refusal_keeps_its_code_and_details_and_comes_with_advice(http, 
 
 
 @pytest.mark.parametrize(("status", "text"), [(200, "does not understand"), (502, "returned status 502")])
-@on_virtual_time
+@threadless
 async def test_the_latest_invalid_responses_are_remembered_until_a_valid_one(http, monkeypatch, status, text):
     monkeypatch.setattr(client, "PROOF_FAILURES_MAX", 1)
     http.status = status

@@ -10,7 +10,7 @@ from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.join.client import PeerError
 from p2p.membership.join.foreign_peers import SETTLED_POLLS, ForeignPeerMonitor
 from p2p.transport.client.failure_reasons import EXPIRED
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 OWN, OTHER = "a" * 32, "b" * 32
 
@@ -47,7 +47,7 @@ ADOPTER = NodeInfo(node="b", life="0" * 16, adopted=AdoptedClusterId(cluster_id=
     ("name", "response", "warnings"),
     [("a", ADOPTER, 1), ("b", ADOPTER, 0), ("a", PeerError("expired", EXPIRED), 1), ("a", PeerError("down"), 0)],
 )
-@on_virtual_time
+@threadless
 async def test_another_node_with_a_different_id_or_failing_tls_is_logged_once(caplog, name, response, warnings):
     async def fetch_node_info(_address):
         if isinstance(response, PeerError):

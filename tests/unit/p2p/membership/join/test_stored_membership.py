@@ -20,7 +20,8 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 from tests.support.builders.cluster_state import StateBuilder
-from tests.support.nodes.scripted_parts import MemoryStore, on_virtual_time
+from tests.support.nodes.scripted_parts import MemoryStore
+from tests.support.system.threadless_loop import threadless
 
 
 def settings_of(folder: Path) -> Settings:
@@ -111,7 +112,7 @@ def test_a_damaged_key_ends_the_start_with_what_to_do(tmp_path: Path):
 
 
 @pytest.mark.parametrize(("members", "schema"), [("", 2), ("a", 1)])
-@on_virtual_time
+@threadless
 async def test_only_an_empty_log_is_founded_at_the_newest_schema(members, schema):
     cluster = StateBuilder(schema=1)
     for name in members:
@@ -121,13 +122,13 @@ async def test_only_an_empty_log_is_founded_at_the_newest_schema(members, schema
     assert cluster.state.schema_version == schema
 
 
-@on_virtual_time
+@threadless
 async def test_a_damaged_adoption_is_an_error_because_a_second_one_could_split_the_cluster():
     with pytest.raises(StorageError, match="not a valid cluster id"):
         await stored_membership.load_adopted_id(MemoryStore(adopted="damaged"))
 
 
-@on_virtual_time
+@threadless
 async def test_new_own_addresses_come_before_earlier_ones():
     store = MemoryStore()
     for address in ("a:1", "b:1", "b:1"):

@@ -17,7 +17,8 @@ from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.server.rate_limiter import RateLimit
 from ringrift_core.errors import RulesError
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh, node_key
-from tests.support.nodes.scripted_parts import elapsed_s, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services, threadless_with_monotonic
+from tests.support.system.threadless_loop import loop_time
 
 ENDLESS = 10.0**17  # seconds: no browser can show this date
 
@@ -133,12 +134,12 @@ def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
     run(test)
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_an_event_is_forwarded_to_all_but_its_sender_with_one_retry():
     attempts = []
 
     async def request(peer, *_, **__):
-        attempts.append((peer, elapsed_s()))
+        attempts.append((peer, loop_time()))
         if peer == "down":
             raise UnreachableError(peer, "no connection")
 
@@ -152,7 +153,7 @@ async def test_an_event_is_forwarded_to_all_but_its_sender_with_one_retry():
     assert attempts == [("b", 0), ("down", 0), ("down", event_broadcast.RETRY_S)]
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_events_and_lookups_are_limited_per_node(monkeypatch):
     monkeypatch.setattr(event_broadcast, "NODE_RATE", RateLimit(burst=3, per_s=1))
     monkeypatch.setattr(event_broadcast, "LOOKUP_NODE_RATE", RateLimit(burst=1, per_s=1))

@@ -29,7 +29,7 @@ from p2p.membership.liveness.gossip_service import (
 from p2p.transport import member_websocket
 from p2p.transport.client.signed_calls import CallError
 from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
-from tests.support.nodes.scripted_parts import on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services, threadless_with_monotonic
 from tests.support.system.waiting import until
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
@@ -217,7 +217,7 @@ def network(monkeypatch):
     return network
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_changed_metadata_spreads_and_a_removed_member_is_disconnected(network):
     async with run_services(network.service("a"), network.service("b")):
         gossip = network.nodes["a"]
@@ -237,7 +237,7 @@ async def test_changed_metadata_spreads_and_a_removed_member_is_disconnected(net
     assert gossip.member_observations() == {}
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_missing_member_is_retried_rarely_and_only_if_it_has_an_address(network):
     network.cluster.join("hidden", public_key=node_key("hidden").text)
     async with run_services(network.service("a")):
@@ -248,7 +248,7 @@ async def test_a_missing_member_is_retried_rarely_and_only_if_it_has_an_address(
 
 
 @pytest.mark.parametrize(("more_members", "conditions"), [("", []), ("c", ["NodeIsolated"])])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_node_that_is_cut_off_keeps_dialling_and_reports_it_unless_in_a_pair(network, more_members, conditions):
     async with run_services(network.service("a"), network.service("b")):
         gossip = network.nodes["a"]
@@ -265,7 +265,7 @@ async def test_a_node_that_is_cut_off_keeps_dialling_and_reports_it_unless_in_a_
         assert network.dialled.count("b") > 1
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_node_learns_that_a_later_session_runs_under_its_name(network):
     async with run_services(network.service("a"), network.service("b", session=2)):
         await asyncio.sleep(1)
@@ -275,7 +275,7 @@ async def test_a_node_learns_that_a_later_session_runs_under_its_name(network):
     assert condition.message == "another process is running as b, in session 2"
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_the_oldest_of_too_many_connections_is_closed_and_all_are_at_the_end(network):
     async with run_services(network.service("a")):
         for _ in range(SOCKETS_PER_MEMBER_MAX + 1):

@@ -33,7 +33,8 @@ from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.support.builders.cluster_state import StateBuilder
 from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 from tests.support.nodes.lone_node import StubNode
-from tests.support.nodes.scripted_parts import call_later, elapsed_s, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import call_later, run_services
+from tests.support.system.threadless_loop import loop_time, threadless
 from tests.support.system.virtual_time import run_virtual
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.p2p.membership.liveness.released_heartbeats import ReleasedReport, ReleasedResponse
@@ -448,7 +449,7 @@ class IdleWorker(StateBuilder):
         self.snapshot_listeners = []
         self.on_snapshot = self.snapshot_listeners.append
         self.on_applied = lambda _listener: None
-        clocks = Clocks(lambda: WALL, lambda: 1000 + elapsed_s())
+        clocks = Clocks(lambda: WALL, lambda: 1000 + loop_time())
         self.sender = HeartbeatSender("w", self, self, self.report, clocks, 400.0, is_calm=lambda: True)
 
     def report(self, measured):
@@ -457,7 +458,7 @@ class IdleWorker(StateBuilder):
 
     async def request(self, *_, timeout_s, **__):
         assert timeout_s <= CALL_MAX_S
-        self.sent_at.append(elapsed_s())
+        self.sent_at.append(loop_time())
         await asyncio.sleep(1)
         if self.error:
             raise self.error
@@ -465,7 +466,7 @@ class IdleWorker(StateBuilder):
 
 
 @pytest.mark.parametrize("change", ["", "leader", "settings"])
-@on_virtual_time
+@threadless
 async def test_a_snapshot_with_another_leader_or_other_settings_triggers_a_heartbeat(change):
     worker = IdleWorker()
     async with run_services(worker.sender):
@@ -481,7 +482,7 @@ async def test_a_snapshot_with_another_leader_or_other_settings_triggers_a_heart
     assert worker.sent_at == ([0, 20] if change else [0])
 
 
-@on_virtual_time
+@threadless
 async def test_an_idle_node_skips_no_heartbeat_after_a_refusal_and_forgets_it_once_it_is_heard():
     worker = IdleWorker()
     worker.error = CallRefusedError("v", 409, "not_leader", "it does not lead", {})

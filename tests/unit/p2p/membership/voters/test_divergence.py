@@ -18,7 +18,7 @@ from p2p.membership.voters.divergence import (
     differs_from_majority,
 )
 from p2p.transport.client.signed_calls import CallTimeoutError
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 
 A, B = "a" * 64, "b" * 64
 
@@ -123,7 +123,7 @@ async def compare_after(node, *pauses_s):
     return list(node.check.own_digests.digests)
 
 
-@on_virtual_time
+@threadless
 async def test_voters_are_queried_in_turn_once_a_period_until_a_majority_shares_the_latest_digest():
     node, peer = group("ab").values()
     for _ in range(2):
@@ -137,7 +137,7 @@ async def test_voters_are_queried_in_turn_once_a_period_until_a_majority_shares_
         peer.apply(seq=peer.version)
 
 
-@on_virtual_time
+@threadless
 async def test_the_last_state_of_each_recent_period_has_a_digest_until_a_snapshot_replaces_them():
     node = Node("a", {})
     last_versions = []
@@ -151,7 +151,7 @@ async def test_the_last_state_of_each_recent_period_has_a_digest_until_a_snapsho
     assert await compare_after(node, 1) == []
 
 
-@on_virtual_time
+@threadless
 async def test_a_large_state_gets_digests_half_as_often(monkeypatch):
     node = Node("a", {})
     monkeypatch.setattr(divergence, "LARGE_BYTES", len(StateMachine().dump(node.state)))

@@ -215,7 +215,8 @@ def test_a_renamed_log_is_opened_again(tmp_path):
 
 def test_a_renewed_secret_is_hidden_and_logging_is_restored_afterwards(tmp_path, caplog):
     caplog.set_level(logging.ERROR)
-    caplog.set_level(logging.NOTSET, "aiohttp")
+    for name in coordination_log.NOISY:
+        caplog.set_level(logging.NOTSET, name)
     root = logging.getLogger()
     handlers = list(root.handlers)
     with log_to_folder(tmp_path / "new", debug=True):

@@ -13,7 +13,8 @@ from p2p.auth.refusal import Refusal
 from p2p.node.monitoring.http_watch import FLUSH_MEASUREMENTS, MEASURE_S, LoopLagAndRefusalMonitor
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.errors import StorageError
-from tests.support.nodes.scripted_parts import on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import run_services
+from tests.support.system.threadless_loop import threadless
 
 
 def test_refusals_are_stored_once_and_again_after_a_disk_that_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -43,7 +44,7 @@ def test_refusals_are_stored_once_and_again_after_a_disk_that_failed(tmp_path: P
     assert asyncio.run(run()) == [("clock_off", 3), ("replayed", 1)]
 
 
-@on_virtual_time
+@threadless
 async def test_lag_is_measured_often_and_refusals_are_logged_and_stored_rarely():
     lags_s = []
     flushed = asyncio.Event()

@@ -26,7 +26,8 @@ from p2p.node.monitoring.incident_monitor import IncidentMonitor
 from p2p.notify.schemas import SentNotificationLogs
 from tests.support.builders.cluster_state import START, StateBuilder
 from tests.support.builders.settings import build_settings
-from tests.support.nodes.scripted_parts import MemoryStore, elapsed_s, on_virtual_time, run_services
+from tests.support.nodes.scripted_parts import MemoryStore, run_services, threadless_with_monotonic
+from tests.support.system.threadless_loop import loop_time
 from tests.unit.p2p.node.monitoring.test_rental_announcer import FUNDED, MACHINE
 
 SETTLE_S = QUIET_START_S + DEBOUNCE_S
@@ -64,7 +65,7 @@ class WatchedNode:
         self.monitor = IncidentMonitor(node, SimpleNamespace(log_activity_line=self.lines.append), str)
 
     def clock(self):
-        return START + elapsed_s()
+        return START + loop_time()
 
     def elect(self, leader):
         cluster = StateBuilder()
@@ -84,7 +85,7 @@ class WatchedNode:
         return [entry.event.payload for entry in self.router.journal.retained if type(entry.event) is kind]
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_an_incident_is_raised_once_across_a_restart_and_then_cleared():
     async with WatchedNode().running() as first:
         first.member_conditions = [PROBLEM]
@@ -103,7 +104,7 @@ async def test_an_incident_is_raised_once_across_a_restart_and_then_cleared():
     ("change", "events"),
     [({"type": ConditionType.HALTED}, 1), ({"severity": Severity.INFO}, 0), ({"type": ConditionType.NODE_DOWN}, 0)],
 )
-@on_virtual_time
+@threadless_with_monotonic
 async def test_halts_information_and_reported_outages_get_no_terminal_line(change, events):
     async with WatchedNode().running() as node:
         node.member_conditions = [PROBLEM.model_copy(update=change)]
@@ -112,7 +113,7 @@ async def test_halts_information_and_reported_outages_get_no_terminal_line(chang
 
 
 @pytest.mark.parametrize(("is_guest", "reasons"), [(False, {"b": "Planned", "c": "Restarting"}), (True, {})])
-@on_virtual_time
+@threadless_with_monotonic
 async def test_an_absence_is_planned_only_if_the_node_was_still_paused_and_guests_report_none(is_guest, reasons):
     async with WatchedNode(is_guest=is_guest).running() as node:
         for paused in ("bc", "b"):
@@ -125,7 +126,7 @@ async def test_an_absence_is_planned_only_if_the_node_was_still_paused_and_guest
     assert (len(node.events(ConditionRaised)), node.lines) == (len(reasons), [])
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_failing_disk_is_reported_and_the_next_start_records_an_unclean_end():
     async with WatchedNode().running() as node:
         node.store.is_full = True
@@ -143,7 +144,7 @@ async def test_a_failing_disk_is_reported_and_the_next_start_records_an_unclean_
         assert restarted.events(RentalStarted)
 
 
-@on_virtual_time
+@threadless_with_monotonic
 async def test_a_restart_remembers_the_sent_notifications_and_reports_a_new_leader_once_it_has_a_quorum():
     async with WatchedNode().running() as first:
         (receiver,) = first.monitor.notifier.sent_logs.logs

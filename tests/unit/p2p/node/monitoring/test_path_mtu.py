@@ -7,7 +7,7 @@ import pytest
 from p2p.node.monitoring import path_mtu
 from p2p.node.monitoring.path_mtu import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
 from p2p.transport.path_mtu import SEGMENT_BYTES_MIN, MtuBlackHole
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 from tests.unit.p2p.node.test_cluster_link import build_link
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
@@ -83,8 +83,9 @@ def test_a_node_that_keeps_failing_does_not_keep_the_other_paths_from_being_prob
     assert "b:1" in paths.rounds(ROUTINE_ROUNDS)
 
 
-@on_virtual_time
+@threadless
 async def test_requests_use_small_segments_while_a_path_is_lossy(monkeypatch):
+    tasks_before = asyncio.all_tasks()
     monitor = PathMtuMonitor(["seed:1"], None)
     monitor.attach_cluster(build_link("a", "b"))
     network = Paths(monitor)
@@ -105,7 +106,7 @@ async def test_requests_use_small_segments_while_a_path_is_lossy(monkeypatch):
         assert "b:8770" not in limits
         assert monitor.conditions("a") == ()
     assert not path_mtu.SEGMENT_LIMITS.get(None)
-    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert asyncio.all_tasks() == tasks_before
 
 
 def test_a_new_address_is_probed_at_once_only_while_some_path_is_lossy(paths):

@@ -12,7 +12,7 @@ from p2p.node.monitoring.rental_announcer import RentalAnnouncer
 from ringrift_core.config.rental_section import RentalPlan
 from tests.support.builders.settings import build_settings
 from tests.support.builders.statuses import NOW, status
-from tests.support.nodes.scripted_parts import on_virtual_time
+from tests.support.system.threadless_loop import threadless
 from tests.unit.p2p.node.test_foreground_rental import MACHINE
 
 PLAN = RentalPlan(budget_dollars=110)
@@ -37,7 +37,7 @@ class Observer:
         return self.events
 
 
-@on_virtual_time
+@threadless
 async def test_the_start_and_each_threshold_of_the_latest_budget_are_published_once():
     observer = Observer()
     assert await observer.see(FUNDED) == await observer.see(USED) == {}
@@ -47,7 +47,7 @@ async def test_the_start_and_each_threshold_of_the_latest_budget_are_published_o
         assert events == ({BudgetThresholdReached: {"share": share}} if share else {})
 
 
-@on_virtual_time
+@threadless
 async def test_the_end_is_published_at_once_and_notified_when_the_machines_are_gone():
     observer = Observer()
     await observer.see(USED)
@@ -66,7 +66,7 @@ async def test_the_end_is_published_at_once_and_notified_when_the_machines_are_g
     ("options", "is_closed", "events"),
     [({"now": NOW + 2 * DAY_S}, False, []), ({"url": None}, False, [RentalEnded]), ({}, True, [RentalEnded])],
 )
-@on_virtual_time
+@threadless
 async def test_an_end_is_not_notified_if_it_is_old_has_no_receiver_or_was_requested(options, is_closed, events):
     observer = Observer(**options)
     await observer.see(USED)

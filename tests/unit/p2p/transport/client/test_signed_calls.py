@@ -446,7 +446,8 @@ class ScriptedHttp:
         self.tried = []
         monkeypatch.setattr(signed_calls, "HttpClient", lambda *_, **_options: self)
         caller = CallerIdentity("a", lambda: "c" * 32, NodeKey(bytes(32)), int, lambda: WALL)
-        self.calls = SignedClient(caller, lambda _: addresses, CircuitBreaker(failure_threshold=2), **options)
+        breaker = CircuitBreaker(failure_threshold=2, clock=lambda: 1000.0)  # an open circuit stays open
+        self.calls = SignedClient(caller, lambda _: addresses, breaker, **options)
 
     async def open_websocket(self, address, *_, **_options):
         self.tried.append(address)

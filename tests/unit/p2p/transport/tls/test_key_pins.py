@@ -95,8 +95,11 @@ def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
     assert load_listener_security(NodeSettings(data_dir=tmp_path), {}).tls is None
 
 
-def test_a_pin_equals_only_the_same_key_and_aborts_a_connection_without_a_certificate():
+def test_a_pin_equals_only_the_same_key():
     assert [KeyPin("a") == other for other in (KeyPin("a"), KeyPin("b"), True)] == [True, False, False]
+
+
+def test_a_pin_aborts_a_connection_without_a_certificate():
     connection = io.BytesIO()
     with pytest.raises(PinMismatchError):
         KeyPin("a").check(SimpleNamespace(get_extra_info={}.get, abort=connection.close))
