@@ -259,7 +259,7 @@ def test_a_progress_line_is_one_write_because_the_workers_share_a_pipe(monkeypat
 
 
 class FakeEntry:
-    """Also plays its own dispatcher and cache."""
+    """Stands in for a kernel, its dispatcher and its cache."""
 
     arguments = ()
 

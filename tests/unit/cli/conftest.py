@@ -11,6 +11,7 @@ from managers.machine.node_folder import NodeFolder
 from p2p.transport.client.node_client import NodeClient
 from ringrift_core.config.environment import URL_VARIABLES
 from tests.support.builders.cluster_state import single_node
+from tests.support.system.waiting import DEADLINE_S
 from tests.unit.cli.harness import FakeClock, FakeNode, run_line
 
 
@@ -52,7 +53,16 @@ def compiled(patch_function):
 
 
 @pytest.fixture
-def cli(node, compiled, monkeypatch, tmp_path):
+def complete_output(monkeypatch):
+    """Displays and the log wait for their writing threads, however slow the host is."""
+    monkeypatch.setattr("p2p.cli.views.displays.CLOSE_S", DEADLINE_S)
+    monkeypatch.setattr("p2p.node.monitoring.coordination_log.END_S", DEADLINE_S)
+
+
+@pytest.fixture
+def cli(node, compiled, complete_output, monkeypatch, tmp_path):
+    """Run a command line in an empty folder, and check its exit code."""
+    monkeypatch.setattr("gc.freeze", lambda: None)  # or the garbage of other tests would stay forever
     monkeypatch.chdir(tmp_path)
     for name in (*URL_VARIABLES, "RINGRIFT_ADMIN_TOKEN", "FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)

@@ -22,7 +22,8 @@ def test_an_invalid_peer_is_blamed_on_its_option():
         parse_peers_option("gpu-1:port")
 
 
-def test_garbage_collection_resumes_after_the_imports():
+def test_garbage_collection_resumes_after_the_imports(monkeypatch):
+    monkeypatch.setattr(gc, "freeze", lambda: None)
     with pause_gc_for_imports():
         assert not gc.isenabled()
     assert gc.isenabled()

@@ -111,13 +111,14 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
             call_node(resolve_node_target(f"{node.url}/status", None, {}), "/d?x=1")
 
 
-def test_a_hung_node_is_unreachable_for_scripts_but_not_stopped_for_commands(tmp_path, monkeypatch):
+def test_a_hung_node_is_unreachable_for_scripts_but_not_stopped_for_commands(tmp_path, monkeypatch, request):
     client = SocketClient(tmp_path, timeout_s=0.01)
     monkeypatch.setattr(NodeTarget, "client", client)
     path = make_socket_path(tmp_path)
     path.unlink(missing_ok=True)  # the socket is outside tmp_path, whose name an earlier run may have had
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
+        request.addfinalizer(path.unlink)
         listener.listen()
         write_socket_record(tmp_path, path)
         with pytest.raises(NodeUnreachable, match="has not responded"):

@@ -200,11 +200,19 @@ def test_a_computer_player_makes_every_decision_of_a_recovery_slide():
     assert ComputerPlayerAdapter(player).choose(game) == ply
 
 
-def test_a_swap_is_announced_and_files_get_default_names_and_new_folders(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_a_swap_is_announced():
     game = play(Game.start("hex8_2p"), "P 0,0 1", "M 0,0>1,0")
-    shown = session(game, ["human", "human"], ["SW", "save", "svg new/board.svg", "? P"])
+    shown = session(game, ["human", "human"], ["SW"])
     assert "The players have swapped seats" in shown
-    assert "... and 138 more" in shown
+
+
+def test_a_long_list_of_plies_is_cut():
+    game = play(Game.start("hex8_2p"), "P 0,0 1", "M 0,0>1,0")
+    assert "... and 138 more" in session(game, ["human", "human"], ["? P"])
+
+
+def test_saved_files_get_default_names_and_new_folders(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    session(Game.start("hex8_2p"), ["human", "human"], ["save", "svg new/board.svg"])
     assert (tmp_path / "game.json").exists()
     assert (tmp_path / "new" / "board.svg").exists()

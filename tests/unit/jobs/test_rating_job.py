@@ -1,5 +1,6 @@
 """The rating job, from its task to its outcome, with a few real games."""
 
+import re
 from dataclasses import replace
 from itertools import count
 
@@ -41,7 +42,15 @@ def play(spec, stopped=lambda: False):
     return reports[-1]
 
 
-def test_a_rating_stores_its_games_and_resumes_without_playing_them_again(tmp_path):
+def test_a_rating_stores_its_games_and_resumes_without_playing_them_again(tmp_path, monkeypatch):
+    load_agent = rating.load_agent
+
+    def load_with_short_search(player, key, **options):
+        """Storing and resuming do not depend on how long the nets search."""
+        agent = load_agent(re.sub(r":[1-9]\d*", ":2", player), key, **options)
+        return replace(agent, identity=load_agent(player, key, **options).identity)
+
+    monkeypatch.setattr(rating, "load_agent", load_with_short_search)
     job, spec = prepare(tmp_path)
     decisions = count()
     assert play(spec, lambda: next(decisions) > 3) == {"event": "stopped"}

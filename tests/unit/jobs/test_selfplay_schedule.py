@@ -28,7 +28,7 @@ def load_fake_net(model, *_, **__):
 
 
 class ScriptedJob:
-    """Also plays its Selfplay. `finishing` has the number of games that end at a time, `nets` the next net."""
+    """Stands in for a job's Selfplay. By time, `finishing` counts ending games and `nets` names new nets."""
 
     def __init__(self, folder, monkeypatch):
         self.folder = folder
@@ -112,7 +112,8 @@ def test_a_deterministic_job_cuts_its_shards_only_by_size(job, monkeypatch):
     assert job.reported("shard", "games") == [(1, 2), (3, 2)]
 
 
-def test_spooled_games_are_reported_when_they_are_packed(job):
+def test_spooled_games_are_reported_when_they_are_packed(job, monkeypatch):
+    monkeypatch.setattr(selfplay, "PACK_S", float("inf"))  # measured on the real clock
     job.finishing = {1: 1, 2: 1, 3: 1}
     job.run(4, spool=job.folder / "spool", shard_seconds=0)
     assert job.reported("shard", "games") == [(1, 1), (4, 2)]

@@ -15,6 +15,7 @@ from ringrift_core.jobs.ddp.trusted_interface import NetworkInterface
 from ringrift_core.jobs.runtime.lifecycle import JobControl
 from ringrift_core.jobs.torchrun import ENDED_EARLY, KILLED, Rendezvous, TorchrunProcess, run_local_ranks
 from tests.support.system.module_clock import ModuleClock
+from tests.support.system.waiting import DEADLINE_S
 
 SPEC = Path("job.json")
 INTERFACE = NetworkInterface("lo", "127.0.0.1")
@@ -39,7 +40,7 @@ class FakeProcess:
 
 
 class FakeTorchrun:
-    """Also plays its own Popen. It exits with `exit_code` after `runtime_s`; each poll takes a second."""
+    """Stands in for the Popen of torchrun. It exits with `exit_code` after `runtime_s`; each poll takes a second."""
 
     pid = "launcher"
 
@@ -60,6 +61,7 @@ class FakeTorchrun:
         monkeypatch.setattr(torchrun, "os", SimpleNamespace(close=self.closed.append))
         monkeypatch.setattr(torchrun, "become_subreaper", lambda: setattr(self, "is_subreaper", True))
         monkeypatch.setattr(torchrun, "POLL_S", 0)
+        monkeypatch.setattr(torchrun, "END_S", DEADLINE_S)  # also bounds the real wait for the reading threads
         monkeypatch.setattr(NetworkInterface, "listen_on_free_port", lambda _: (77, 4000))
 
     def find(self, pid=None):

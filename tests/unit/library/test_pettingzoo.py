@@ -74,5 +74,8 @@ def test_the_human_render_mode_prints_the_board(capsys):
     environment = env(render_mode="human")
     environment.reset()
     assert capsys.readouterr().out == environment.unwrapped.game.text() + "\n"
+
+
+def test_an_unknown_render_mode_is_refused():
     with pytest.raises(RulesError, match="unknown render mode"):
         env(render_mode="rgb_array")

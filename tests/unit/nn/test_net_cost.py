@@ -19,12 +19,18 @@ from ringrift_core.players.names import expert_net_path
 GAMES = [f"{board}_{players}p" for board in BOARD_TYPES for players in PLAYER_COUNTS]
 
 
+@pytest.fixture(autouse=True)
+def _leave_weights_untouched(monkeypatch):
+    """Only sizes matter here, and weights that are never written or read take neither time nor memory."""
+    for name in ("kaiming_uniform_", "uniform_", "zeros_"):
+        monkeypatch.setattr(torch.nn.init, name, lambda *_, **__: None)
+    monkeypatch.setattr("ringrift_core.nn.formats.checkpoint._check_weights_finite", lambda *_: None)
+
+
 @pytest.mark.parametrize("game", GAMES)
 def test_the_weights_are_those_of_the_net(game):
-    """Nets without memory: their weights have shapes only."""
     for size in ARCHS:
-        with torch.device("meta"):
-            net = Net(ConfigKey.parse(game), size, version=2)
+        net = Net(ConfigKey.parse(game), size, version=2)
         assert count_parameters(game, size) == sum(it.numel() for it in net.parameters()), size
     assert {version: len(inputs.names) for version, inputs in input_features.CELL_INPUTS.items()} == PLANES
     assert input_features.GLOBALS == GLOBALS
@@ -32,7 +38,8 @@ def test_the_weights_are_those_of_the_net(game):
 
 def saved_bytes(game: str, size: str) -> int:
     head = CheckpointMetadata(1, "2026-01-31T12:00:00+00:00", train={"notes": "x" * 50_000})
-    return len(encode_checkpoint(Path("net.pth"), Net(ConfigKey.parse(game), size, 1), head))
+    with torch.serialization.skip_data():  # reserves the space of each weight without copying it
+        return len(encode_checkpoint(Path("net.pth"), Net(ConfigKey.parse(game), size, 1), head))
 
 
 @pytest.mark.parametrize(

@@ -75,9 +75,13 @@ def test_playouts_count_the_wins_of_the_given_agent(engine):
     assert [engine.playout_win_rate(game, agent, "beginner", 2) for agent in (1, 2)] == [1, 0]
 
 
-def test_a_hint_covers_the_whole_turn_and_only_a_varied_move_has_no_line(engine):
+def test_a_varied_move_has_no_line(engine):
     game = position("hex8_2p", {"3,1": "2"}, {"1,0": 2}, hands=[1, 0])
     assert engine.choose_move(PositionSnapshot.from_game(game), "net", 2, varies=True).line == ()
+
+
+def test_a_hint_covers_the_whole_turn(engine):
+    game = position("hex8_2p", {"3,1": "2"}, {"1,0": 2}, hands=[1, 0])
     play(game, *compute_hint(game, engine, "net").plies)
     game.advance()
     assert game.outcome.winner == 1

@@ -108,6 +108,10 @@ def test_packing_keeps_what_audits_need_and_clears_away_the_rest(tmp_path):
 
 
 def test_only_one_process_at_a_time_has_the_spool(tmp_path):
-    refusal = pytest.raises(StorageError, match="cannot be read or written")
-    with refusal, spool.lock_spool(tmp_path), (tmp_path / spool.LOCK).open() as other:
+    with spool.lock_spool(tmp_path), (tmp_path / spool.LOCK).open() as other, pytest.raises(BlockingIOError):
         fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def test_a_system_error_in_a_locked_spool_is_a_storage_error(tmp_path):
+    with pytest.raises(StorageError, match="cannot be read or written"), spool.lock_spool(tmp_path):
+        (tmp_path / "missing").read_bytes()

@@ -158,6 +158,7 @@ def test_a_foreign_or_damaged_file_is_deleted_and_gives_no_games(tmp_path, monke
     assert claim_unfinished(tmp_path, KEY, [NET], NOW_S) == []
     assert not path.exists()
     assert warning in caplog.text
+    assert bool(caplog.text) == bool(warning)
 
 
 def test_a_policy_target_must_have_one_entry_for_each_legal_decision():

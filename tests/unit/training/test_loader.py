@@ -4,7 +4,6 @@ import io
 import os
 import subprocess
 import threading
-from concurrent.futures import Future
 from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from itertools import islice
@@ -23,6 +22,7 @@ from ringrift_core.training.loading.batch_stream import SampleStream, ShuffledBl
 from ringrift_core.training.loading.tensors import BatchTensorBuilder
 from ringrift_core.training.process_rank import Rank
 from tests.support.builders.training_shards import KEY, all_samples, build_stream, games, shard
+from tests.support.system.threadless_loop import InlineExecutor
 from tests.support.system.waiting import DEADLINE_S
 from tests.unit.training.loading.test_batch_feed import assert_same, taken
 
@@ -126,15 +126,10 @@ def test_prefetching_changes_neither_the_batches_nor_the_cursors_that_a_run_save
 
 
 def test_prefetching_stays_one_group_of_batches_ahead(blocks):
-    def run_at_once(work):
-        future = Future()
-        future.set_result(work())
-        return future
-
     blocks.sizes = [1, 1, 1]
     stream = blocks.open()
     builder = BatchTensorBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    batches = prefetched_batches(stream, builder, Rank(), 0, SimpleNamespace(submit=run_at_once))
+    batches = prefetched_batches(stream, builder, Rank(), 0, InlineExecutor())
     next(batches)
     assert (stream.cursor, len(blocks.threads)) == (StreamCursor(0, 0, 1), 2 * PREFETCH_BATCHES)
     list(islice(batches, PREFETCH_BATCHES))

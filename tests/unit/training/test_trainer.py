@@ -436,6 +436,7 @@ def test_one_rank_without_fp16_rules_it_out_for_all(caplog, wanted):
 
 
 def test_the_losses_of_a_rank_count_by_its_share_of_an_uneven_batch(four_samples):
+    torch.manual_seed(1)
     trainer = Trainer(Net(ConfigKey.parse(KEY), "1x8", 2), TrainerSettings(steps=10), CPU, loss_weight=0.5)
     unweighted = float(trainer.validation_losses(*four_samples).total)
     assert float(trainer.step(*four_samples).total) == pytest.approx(unweighted / 2, rel=1e-4)

@@ -90,15 +90,17 @@ def started(stub):
     return stub(RUN_NODE, 5)
 
 
-def test_the_loop_runs_a_node_with_its_options_and_ends_as_that_does(cli, started, compiled):
+def test_the_loop_runs_a_node_with_its_options_and_passes_on_its_exit_code(cli, started, compiled):
     cli("loop --seed 0 --cores 1 --minutes 2 --champions 3 --json", 5)
     settings, limits, display, _ = vars(started[0]).values()
     assert (settings.seed, settings.node.cores, limits) == (0, 1, NodeRunOptions(2, 3))
     assert isinstance(display, JsonLinesDisplay)
     assert len(compiled) == 1
 
+
+def test_a_node_without_jobs_compiles_no_kernels(cli, started, compiled):
     cli("loop --set node.disable_local_tasks=true", 5)
-    assert len(compiled) == 1, "a node without jobs needs no kernels"
+    assert compiled == []
 
 
 def test_a_cluster_node_must_listen_and_leaves_compiling_to_its_jobs(cli, started, compiled):

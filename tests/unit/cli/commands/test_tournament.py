@@ -5,22 +5,21 @@ from pathlib import Path
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.commands import tournament
 from ringrift_core.commands.tournament import TournamentArguments
 from tests.support.builders.cluster_state import GAME, OTHER_GAME, A
 from tests.unit.cli.harness import model_row, write_file
 
+MODULE = "ringrift_core.commands.tournament"
+
 
 @pytest.fixture
-def played(monkeypatch):
+def played(patch_function):
     """The tournaments by their folder. Two games have nets."""
     by_folder = {}
     nets = {GAME: ("hex.pth",), OTHER_GAME: ("square.pth",)}
-    monkeypatch.setattr(
-        tournament, "run_tournament_command", lambda arguments, out, _: by_folder.update({out: arguments})
-    )
-    monkeypatch.setattr(tournament, "format_standings", lambda game, _, as_json: f"standings of {game}")
-    monkeypatch.setattr(tournament, "champion_and_newest_nets", lambda _, game: nets.get(game, ()))
+    patch_function(f"{MODULE}.run_tournament_command", lambda arguments, out, _: by_folder.update({out: arguments}))
+    patch_function(f"{MODULE}.format_standings", lambda game, _, as_json: f"standings of {game}")
+    patch_function(f"{MODULE}.champion_and_newest_nets", lambda _, game: nets.get(game, ()))
     return by_folder
 
 

@@ -91,8 +91,8 @@ def test_a_user_who_leaves_out_the_fetched_games_is_told(cli, runs):
     assert cli("train node/other").stderr == ""
 
 
-def test_the_curve_of_a_node_is_that_of_its_trained_game(cli, node, monkeypatch):
-    monkeypatch.setattr("ringrift_core.commands.learning_curve.show_learning_curve", lambda paths, *_, **__: paths[0])
+def test_the_curve_of_a_node_is_that_of_its_trained_game(cli, node, patch_function):
+    patch_function("ringrift_core.commands.learning_curve.show_learning_curve", lambda paths, *_, **__: paths[0])
     store_games(OTHER_GAME)
     assert cli("curve --data-dir node").stdout == f"{FOLDER.results(OTHER_GAME)}\n"
     store_games(GAME)
@@ -102,8 +102,8 @@ def test_the_curve_of_a_node_is_that_of_its_trained_game(cli, node, monkeypatch)
     assert cli("curve matches").stdout == "matches\n"
 
 
-def test_a_shard_is_found_by_its_name_in_any_folder_of_a_node(cli, monkeypatch, compiled):
-    monkeypatch.setattr("ringrift_core.commands.inspect_shards.show_shard", lambda file, _, echo, **__: echo(file))
+def test_a_shard_is_found_by_its_name_in_any_folder_of_a_node(cli, patch_function, compiled):
+    patch_function("ringrift_core.commands.inspect_shards.show_shard", lambda file, _, echo, **__: echo(file))
     store_games(OTHER_GAME, GAME)
     file = write_file(FOLDER.shards(GAME) / "abc.npz")
     assert cli("shards show abc --data-dir node").stdout == f"{file}\n"

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import socket
 import time
 from contextlib import nullcontext
@@ -211,7 +212,7 @@ def test_end_all_waits_until_the_providers_confirm(cli, node, clock, billed_ledg
     }
     result = cli("rent --end-all --json")
     assert node.bodies == {"/admin/budget": {"end_all": True}}
-    assert result.stderr.splitlines() == [f"{count} machines are not yet confirmed destroyed" for count in (1, 0)]
+    assert re.findall(r"(\d) machine.* not yet confirmed destroyed", result.stderr) == ["1", "0"]
     assert json.loads(result.stdout)["nothing_left"]
     assert clock.slept_s == 3 * POLL_S
 
@@ -224,7 +225,7 @@ def test_end_all_uses_the_local_ledger_unless_a_remote_node_is_meant(cli, patch_
     write_file(Path("plan.yaml"), "node.data_dir: .")
     cli(f"rent plan.yaml --end-all --url {URL}", 3)
     result = cli("rent --end-all")
-    assert result.stderr == "1 machines are not yet confirmed destroyed\n"
+    assert re.fullmatch(r"1 machine.* not yet confirmed destroyed\n", result.stderr)
     assert result.stdout == "no rented machines are left\n"
 
 

@@ -18,7 +18,7 @@ from p2p.cli.promotion.operations import promote, run_interruptible, show_gauntl
 from p2p.transport.client.errors import NodeNotRunningError, NodeRefusal
 from tests.support.builders.cluster_state import GAME, KEY, A, B, single_node
 from tests.support.builders.settings import build_settings
-from tests.support.system.virtual_time import run_virtual
+from tests.support.system.threadless_loop import loop_time, run_threadless
 from tests.unit.cli.harness import URL, model_row, write_file
 
 DAEMON = "p2p.cli.promotion.daemon"
@@ -78,7 +78,7 @@ def test_a_watched_node_has_each_new_result_shown_once_and_losing_a_remote_one_i
     polled_at = []
 
     async def last_evaluation():
-        polled_at.append(asyncio.get_running_loop().time())
+        polled_at.append(loop_time())
         if not results:
             raise NodeNotRunningError
         return results.pop(0)
@@ -86,7 +86,7 @@ def test_a_watched_node_has_each_new_result_shown_once_and_losing_a_remote_one_i
     stub(f"{DAEMON}.find_running_node", SimpleNamespace(is_local=False, last_evaluation=last_evaluation))
     lines = []
     with pytest.raises(NodeNotRunningError):
-        run_virtual(run_or_watch_promotions(build_settings(), 10, lines.append))
+        run_threadless(run_or_watch_promotions(build_settings(), 10, lines.append))
     assert lines[1:] == [f"{GAME} {A[:16]}: promoted"]
     assert polled_at == [0, 10, 20, 30, 40]
 
@@ -112,7 +112,7 @@ def test_the_daemons_own_node_shows_its_gauntlets_and_champions(stub):
     )
     lines = []
     with pytest.raises(TimeoutError):
-        run_virtual(asyncio.wait_for(run_or_watch_promotions(settings, 10, lines.append), 15))
+        run_threadless(asyncio.wait_for(run_or_watch_promotions(settings, 10, lines.append), 15))
     promotion, greeting, status = lines
     assert "champion" in promotion
     assert f"nets of {GAME};" in greeting
@@ -147,6 +147,7 @@ def test_a_named_file_replaces_that_of_the_daemon_but_cannot_turn_promotions_off
     assert (settings.seed, settings.promotion.auto_promote) == (5, True)
 
 
+@pytest.mark.usefixtures("complete_output")
 @pytest.mark.parametrize("is_verified", [False, True])
 def test_a_temporary_node_shows_the_progress_and_logs_the_promotion(node, stub, tmp_path, is_verified):
     cluster = single_node()
@@ -170,6 +171,6 @@ def test_a_temporary_node_shows_the_progress_and_logs_the_promotion(node, stub, 
     validations = stub(f"{module}.admit_net", model_row(A))
 
     request = PromotionRequest.from_key(KEY, write_file(tmp_path / "net.pth", "net"))
-    assert asyncio.run(promote(build_settings(node={"data_dir": tmp_path}), request, lines.append)) == PROMOTED
+    assert run_threadless(promote(build_settings(node={"data_dir": tmp_path}), request, lines.append)) == PROMOTED
     assert (lines, bool(validations)) == (["rung 2"], not is_verified)
     assert "champion" in (tmp_path / "logs/coordination.log").read_text()

@@ -11,10 +11,7 @@ from p2p.cli.views.status import StatusRenderFunctions
 
 RENDERER = StatusRenderFunctions(str, lambda status: {status.uptime_s: str(status.uptime_s)}, summary_s=60)
 
-
-@pytest.fixture(autouse=True)
-def _wait_for_all_output(monkeypatch):
-    monkeypatch.setattr("p2p.cli.views.displays.CLOSE_S", None)
+pytestmark = pytest.mark.usefixtures("complete_output")
 
 
 def test_a_terminal_is_redrawn_and_keeps_its_messages_and_the_last_status(monkeypatch, capsys):

@@ -275,7 +275,7 @@ def test_plain_lines_name_missing_installs_only_while_they_delay_the_goal():
     assert summarize(None, kernels="compiling").startswith("compiling\n0 of 3")
 
 
-def test_an_unchanged_cluster_is_repeated_as_json_at_intervals():
+def test_an_unchanged_cluster_is_repeated_as_json_at_intervals(complete_output):
     out = io.StringIO()
     with BackgroundWriter() as writer:
         display = ClusterJsonLinesDisplay(writer, out, lambda: 9.0)

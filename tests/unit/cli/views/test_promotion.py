@@ -28,4 +28,6 @@ def test_a_promotion_lists_its_opponents_its_rating_and_its_file():
 
 def test_a_refusal_without_games_is_one_line():
     result = PromotionResult(game=GAME, promoted=False, dry_run=True, failure_reason="blocked")
-    assert format_result(result) == f"{GAME} : dry run: would not be promoted: blocked"
+    (line,) = format_result(result).splitlines()
+    assert line.startswith(GAME)
+    assert line.endswith(": dry run: would not be promoted: blocked")

@@ -200,6 +200,7 @@ def test_a_guest_records_where_its_net_took_over_and_packs_all_when_it_ends(nets
 
 
 def test_an_evaluator_takes_the_next_weights_and_tries_its_fastest_precision_again(monkeypatch):
+    torch.manual_seed(1)
     key = ConfigKey.parse("hex8_2p")
     old, new = (Net(key, "1x8", 2) for _ in range(2))
     checkpoint = Checkpoint(new, CheckpointMetadata(2, "2026-01-31T12:00:00+00:00"), "b" * 64)

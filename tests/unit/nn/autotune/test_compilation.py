@@ -4,6 +4,7 @@ import os
 from threading import Event
 
 import pytest
+import torch
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune import compilation as torch_compile
@@ -76,6 +77,7 @@ def test_batches_take_the_compiled_time_until_the_gpu_is_released(card, monkeypa
         return round(card.now_s - began, 2)
 
     monkeypatch.setattr("gc.collect", lambda: 0)  # a real collection takes longer than this test
+    torch.manual_seed(1)
     card.launch_s = 1
     card.compiled_gain = gain
     evaluator = NetEvaluator(Net(ConfigKey.parse("hex8_2p"), "1x8", 2), CARD, batch=4)

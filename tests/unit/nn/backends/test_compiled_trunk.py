@@ -106,6 +106,7 @@ def test_compiling_is_tried_once_and_only_for_large_batches(monkeypatch, caplog,
     assert [trunk(range(size)) for size in (1, 256, 128, 1)] == ["eager", result, result, "eager"]
     assert len(attempts) == 1
     assert log in caplog.text
+    assert bool(said(caplog)) == bool(error)
 
 
 @pytest.mark.parametrize(("installed", "description"), [("gcc", "cc"), ("clang", "cc"), ("none", "no C compiler")])
