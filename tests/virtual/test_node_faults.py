@@ -225,6 +225,19 @@ def test_calls_and_transfers_to_a_node_resume_as_soon_as_it_has_restarted(cluste
     assert [breaker.circuit("b") for breaker in breakers] == [CircuitState.CLOSED] * 2
 
 
+def test_a_restarted_leader_remembers_that_probes_of_a_node_have_failed(cluster):
+    def probe_result():
+        return cluster.nodes["a"].local.status.probe_results.get("b", "")
+
+    start_pair(cluster)
+    cluster.scheduler.timer_slack_s = 2.0
+    cluster.kill("b")
+    cluster.wait(lambda: "failed 3 times" in probe_result(), 120)
+    cluster.kill("a")
+    cluster.start("a")
+    assert "failed 3 times" in cluster.wait(probe_result, 120)
+
+
 def test_gossip_finds_a_restarted_node_whose_own_dials_fail(cluster):
     start_pair(cluster)
     cluster.stop("b")  # the protocol itself retries dead members, but not those that have left

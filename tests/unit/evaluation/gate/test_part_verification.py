@@ -70,6 +70,11 @@ def game(number: int, **changes: object) -> Callable[[StoredMatch], StoredMatch]
     return altered(lambda form: form["games"][number].update(changes))
 
 
+def swap_winner(form: dict[str, Any]) -> None:
+    first = form["games"][0]
+    first.update(winner=1 - first["winner"], ranks=first["ranks"][::-1])
+
+
 LIES = {
     "another seed": (altered(lambda form: form.update(seed=8)), "belongs to another match"),
     "other agents": (altered(lambda form: form.update(agents=form["agents"][::-1])), "belongs to another match"),
@@ -85,7 +90,7 @@ LIES = {
     "a block too many": (
         altered(lambda form: form.update(games=form["games"] + form["games"][:2])), "does not contain the games",
     ),
-    "another winner": (game(0, winner=1, ranks=(2, 1)), "winner 1 recorded, 0 reached"),
+    "another winner": (altered(swap_winner), "game 0 does not match its record: winner"),
     "an illegal ply": (game(1, decisions=(65535,)), "game 1 does not match its record"),
 }  # fmt: skip
 
