@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from _pytest.runner import runtestprotocol
+from _pytest.warnings import catch_warnings_for_item
 
 HUNG_S = 15.0  # a test that takes this long counts as failed
 MEMORY_BYTES_MAX = 6 << 30  # a mutant may allocate in an endless loop
@@ -56,6 +57,7 @@ def _run_tests(tests, prepare, writer, folder):
     prepare()
     writer.send("prepared")
     for test, following in zip(tests, [*tests[1:], None], strict=True):
-        reports = runtestprotocol(test, log=False, nextitem=following)
+        with catch_warnings_for_item(config, test.ihook, "runtest", test):  # applies pytest's warning filters
+            reports = runtestprotocol(test, log=False, nextitem=following)
         writer.send(not any(report.failed for report in reports))
     os._exit(0)

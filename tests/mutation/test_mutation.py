@@ -10,12 +10,15 @@ from tests.mutation.mutants import list_mutants
 from tests.tiers.cost_table import ROOT
 
 SOURCE = """
+import warnings
 from functools import cache
 
 @cache
 def cost(hours, price):
     if hours < 0 or price < 0:
         raise ValueError
+    if price == 0:
+        warnings.warn("free")
     return hours * price
 """
 TESTS = """
@@ -23,10 +26,12 @@ import pytest
 import unchecked
 from checked import cost
 
+@pytest.mark.filterwarnings("error")
 def test_thorough():
     assert cost(2, 3) == 6
     pytest.raises(ValueError, cost, -1, 3)
     pytest.raises(ValueError, cost, 2, -1)
+    pytest.raises(UserWarning, cost, 2, 0)
 
 def test_without_assertions():
     try:
@@ -55,9 +60,9 @@ def test_only_a_test_that_tells_a_mutant_from_the_source_kills_it(tmp_path):
     (tmp_path / "test_cost.py").write_text(TESTS)
     run_pytest("--cov=.", "--cov-context=test")
     report = run_pytest("-p", "tests.mutation.plugin", "--mutate=checked.py", "--mutate=unchecked.py")
-    assert "all: 5 of 10 killed" in report
-    assert report.count("survived unchecked.py") == 4
-    assert "unreached unchecked.py:7: raise ValueError -> pass" in report
+    assert "all: 7 of 14 killed" in report
+    assert report.count("survived unchecked.py") == 5
+    assert "unreached unchecked.py:8: raise ValueError -> pass" in report
     assert "ignoring test_cost.py::test_without_isolation" in report
 
 

@@ -27,8 +27,9 @@ def test_a_node_is_paused_drained_and_removed(cluster):
     assert str(ordered(cluster, "c", "remove", "b")["text"]) == "b was removed; its name can be used again"
     assert "b was removed from its cluster" in str(cluster.wait_for_exit("b"))
     cluster.until(lambda statuses: is_converged(statuses) and statuses[0]["voters"] == ["a", "c"])
+    cluster.partition("b", "ac")
     cluster.start("b", "a")
-    assert "b was removed from its cluster" in str(cluster.wait_for_exit("b")), "it will not rejoin automatically"
+    assert "b was removed from its cluster" in str(cluster.wait_for_exit("b")), "it remembers without asking"
 
     cluster.start_guest("a")
     cluster.until(

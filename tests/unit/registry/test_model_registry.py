@@ -552,6 +552,16 @@ def test_what_is_missing_is_found_and_made_again(filled, nets):
     assert filled.check() == ()
 
 
+def test_a_damaged_version_never_becomes_the_canonical_file(filled, nets):
+    canonical = filled.files.canonical_path(KEY)
+    canonical.unlink()
+    blob = filled.files.blob_path(nets[1].sha256)
+    blob.unlink()
+    blob.write_bytes(b"damaged")
+    assert filled.repair(NOW) == ()
+    assert not canonical.exists()
+
+
 def test_leftovers_and_unknown_files_are_found(filled, nets):
     (filled.files.versions / ".tmp-half").write_bytes(b"half")
     (filled.files.versions / "readme.txt").write_bytes(b"?")

@@ -11,7 +11,13 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, JobReport, Observations
+from ringrift_core.registry.canary_observations import (
+    Baseline,
+    CanaryBlock,
+    JobReport,
+    Observations,
+    baseline_win_rates,
+)
 from ringrift_core.registry.rollback_policy import (
     ERROR_BUDGET,
     MONTH_H,
@@ -181,6 +187,13 @@ def test_anchors_whose_baseline_is_vague_do_not_hide_a_drop_against_the_one_befo
     lost = blocks([0, 1] * 50)
     kept = blocks([1] * 100, ANCHOR)
     assert decided(replace(vague, blocks=lost + kept)).should_roll_back
+
+
+def test_baselines_share_the_probability_of_a_wrong_bound():
+    anchor = Baseline(ANCHOR, (5, 40, 155))
+    one = replace(EMPTY, baselines=(anchor,))
+    two = replace(EMPTY, baselines=(anchor, replace(anchor, opponent="other")))
+    assert baseline_win_rates(two, 0.02)[ANCHOR] == baseline_win_rates(one, 0.01)[ANCHOR]
 
 
 def test_a_measured_baseline_of_the_one_before_replaces_the_fair_share():

@@ -139,6 +139,28 @@ def test_a_player_in_several_seats_decides_for_all_at_a_time():
     assert asked([one] * 3) < 0.6 * asked([Counting(np.random.default_rng(i)) for i in range(3)])
 
 
+class AgentRecorder(RandomPlayer):
+    """Remembers for which agent it has moved in each game."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(np.random.default_rng(seed))
+        self.agents: dict[int, int] = {}
+
+    def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
+        self.agents.update({row: batch.agent_of_seat[row, batch.mover[row] - 1] for row in rows})
+        return super().choose(batch, rows)
+
+
+def test_a_win_goes_to_the_player_that_made_the_winning_moves():
+    players = [AgentRecorder(seed) for seed in range(3)]
+    result = play_match("hex8_3p", players, OpeningBook.of("hex8_3p").draw(1, 1))
+    for row, game in enumerate(result.games):
+        replay = Game.start("hex8_3p")
+        for decision in game.decisions:
+            replay.decide(decision)
+        assert players[game.winner].agents[row] == replay.outcome.winner_agent
+
+
 def test_an_illegal_choice_is_an_error_and_no_loss():
     players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), IllegalMovePlayer(np.random.default_rng(1))]
     with pytest.raises(RulesError, match=r"cheat chose an illegal move: game \d: decision 2027 is not legal"):

@@ -461,14 +461,15 @@ def test_a_closed_log_leaves_no_file_open(tmp_path, monkeypatch):
     assert sorted(closed_handles) == sorted(opened_handles)
 
 
-def test_nothing_is_taken_after_a_failed_write_that_cannot_be_undone(tmp_path, monkeypatch):
+@pytest.mark.parametrize("undo_step", ["os.ftruncate", "managers.log.disk.fsync_file"])
+def test_nothing_is_taken_after_a_failed_write_that_cannot_be_undone(tmp_path, monkeypatch, undo_step):
     def fail(*_: object) -> None:
         raise OSError(errno.EIO, "broken")
 
     log = opened(tmp_path)
     with monkeypatch.context() as patch:
         patch.setattr(os, "pwrite", fail)
-        patch.setattr(os, "ftruncate", fail)
+        patch.setattr(undo_step, fail)
         with pytest.raises(StorageError, match="broken"):
             log.append([b"x"])
     with pytest.raises(StorageError, match="could not be undone"):

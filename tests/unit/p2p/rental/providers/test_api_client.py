@@ -71,6 +71,12 @@ def test_a_call_has_its_path_its_query_and_the_key_in_a_header():
     assert provider.calls == [(100.0, "GET /v2/machines/a%2Fb/?limit=25", f"Bearer {KEY}")]
 
 
+@pytest.mark.parametrize(("body", "content_type"), [({"price": 1}, b"application/json"), (None, b"")])
+def test_only_a_body_is_declared_as_json(body, content_type):
+    provider = Provider(lambda request: web.Response(text=request.headers.get("Content-Type", "")))
+    assert provider.use(lambda calls: calls.request(LIST, "1", body=body)).content == content_type
+
+
 def test_calls_of_an_endpoint_take_turns_with_a_pause_and_do_not_hold_up_others():
     provider = Provider(status(200))
 
