@@ -79,6 +79,17 @@ class ControlPipe:
         if not self._writer.is_closing():
             self._writer.write(pipe_messages.encode_message(message))
 
+    async def send_last(self, message: pipe_messages.ToControl) -> None:
+        """Send a final message, and discard what arrives until the control process closes its end.
+
+        If this end closed first, the control process's next write would fail, and asyncio would drop the message.
+        """
+        self.send(message)
+        with suppress(OSError):  # the control process has ended
+            self._writer.write_eof()
+            while await self._reader.read(READ_BYTES):
+                pass
+
     async def close(self) -> None:
         """Close the pipe after giving the control process up to DRAIN_S to read the rest."""
         self._writer.close()
@@ -299,7 +310,7 @@ async def run_raft_process(control: socket.socket, dialled: socket.socket) -> in
         failure = pipe_messages.RaftProcessFailed(reason, passing=False)
 
     if failure is not None:
-        pipe.send(failure)
+        await pipe.send_last(failure)
     await pipe.close()
     return 0 if failure is None else 1
 

@@ -273,6 +273,7 @@ def run_process(monkeypatch, *messages):
         for message in messages:
             control.sendall(pipe_messages.encode_message(message))
             await asyncio.sleep(1)
+        control.shutdown(socket.SHUT_WR)
         return await process
 
     with control, dialled_end:
@@ -306,6 +307,12 @@ def test_a_process_that_cannot_start_says_why(monkeypatch, start):
         code, (failure,) = run_process(monkeypatch, *messages)
         assert code == 1
         assert reason in failure.reason
+
+
+def test_a_failed_process_accepts_writes_until_the_control_process_has_read_why(monkeypatch):
+    """A write that fails closes the control process's transport, and with it the unread reason."""
+    _, (failure,) = run_process(monkeypatch, ResyncFromLeader(), *[SetRaftPeers(())] * 10)
+    assert "ResyncFromLeader before" in failure.reason
 
 
 def test_log_lines_are_forwarded_unless_the_control_process_is_behind():
