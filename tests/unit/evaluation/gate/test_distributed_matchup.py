@@ -75,6 +75,7 @@ class Table:
 
     def sleep(self, seconds: float) -> None:
         self.now += seconds
+        assert self.now < 10_000, "the wait never ends"
 
     def load(self, _series: str, first: int) -> Sequence[MatchGameRecord]:
         return games(self.series, first) if first in self.remembered else ()

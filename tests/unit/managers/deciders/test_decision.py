@@ -143,6 +143,7 @@ def test_selfplay_that_was_ended_after_it_had_played_ends_the_row_too(cluster: S
 def test_selfplay_that_was_ended_at_once_proves_nothing(cluster: StateBuilder, played_s):
     cluster.fail_job(cluster.enqueue(selfplay()))
     name = cluster.enqueue(selfplay())
+    cluster.advance(600)  # time in the queue does not count
     if played_s is not None:
         cluster.start_job(name)
         cluster.advance(played_s)

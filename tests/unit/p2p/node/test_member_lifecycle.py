@@ -233,6 +233,15 @@ async def test_a_node_that_was_forgotten_while_it_slept_joins_again(node):
     assert REMOVED_FACT not in node.store.facts
 
 
+@pytest.mark.parametrize("is_spot", [False, True])
+@threadless_with_monotonic
+async def test_a_spot_node_knows_that_it_is_forgotten_sooner(node, is_spot):
+    node.settings = build_settings(node={"spot": is_spot, "forget_after_hours": 3, "forget_spot_after_hours": 1})
+    call_later(POLL_S / 2, lambda: node.do(RemoveMember(node="a"), after_s=7200))
+    await run_until_exit(node.lifecycle())
+    assert node.must_rejoin.is_set() is is_spot
+
+
 @pytest.mark.parametrize(("appears_s", "exits"), [(STORE_S / 4, True), (STORE_S + POLL_S / 2, False)])
 @threadless_with_monotonic
 async def test_a_copy_exits_if_its_original_responds_soon_after_the_start(node, appears_s, exits):
