@@ -233,8 +233,10 @@ def test_a_restarted_leader_remembers_that_probes_of_a_node_have_failed(cluster)
     cluster.scheduler.timer_slack_s = 2.0
     cluster.kill("b")
     cluster.wait(lambda: "failed 3 times" in probe_result(), 120)
+    killed = cluster.nodes["a"]
     cluster.kill("a")
     cluster.start("a")
+    cluster.wait(lambda: cluster.nodes["a"] is not killed)
     assert "failed 3 times" in cluster.wait(probe_result, 120)
 
 
