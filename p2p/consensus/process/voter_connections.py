@@ -216,9 +216,15 @@ class VoterConnections:
 
     def accept(self, connection: socket.socket) -> None:
         """Use a connection that another node has opened."""
+
+        def clean_up(task: asyncio.Task[None]) -> None:
+            self._accepting.discard(task)
+            if task.cancelled():  # possibly before it began, and then no transport closes the socket
+                connection.close()
+
         task = self._tasks.create_task(self._accept_connection(connection), name="accept")
         self._accepting.add(task)
-        task.add_done_callback(self._accepting.discard)
+        task.add_done_callback(clean_up)
 
     def set_peers(self, peers: Iterable[RaftPeer]) -> None:
         """Replace the known peers. Close connections to removed peers and those under a key that has changed."""

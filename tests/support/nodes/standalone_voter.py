@@ -19,18 +19,16 @@ async def accept_connections(port: int, take: Callable[[socket.socket], None]) -
     listener = await open_listener(port)
     listener.setblocking(False)
 
-    async def accept() -> None:
-        while True:
-            connection, _ = await asyncio.get_running_loop().sock_accept(listener)
-            take(connection)
+    def accept() -> None:
+        with suppress(BlockingIOError, ConnectionAbortedError):
+            take(listener.accept()[0])
 
-    task = asyncio.create_task(accept())
+    loop = asyncio.get_running_loop()
+    loop.add_reader(listener, accept)  # a cancelled `sock_accept` can leak the connection that it has just accepted
     try:
         yield listener.getsockname()[1]
     finally:
-        task.cancel()
-        with suppress(asyncio.CancelledError):
-            await task
+        loop.remove_reader(listener)
         listener.close()
 
 

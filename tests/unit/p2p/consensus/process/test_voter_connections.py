@@ -164,3 +164,14 @@ def test_suppressed_warnings_are_counted_in_the_next_line(caplog):
     run_threadless(run())
     assert "3 earlier warnings" in caplog.messages[0]
     assert caplog.messages[1] == "warning"
+
+
+def test_a_connection_that_arrives_just_before_the_end_is_closed():
+    async def run():
+        async with Voter(A).links as links:
+            links.accept(own_end)
+
+    own_end, other_end = socket.socketpair()
+    with own_end, other_end:
+        run_threadless(run())
+        assert own_end.fileno() == -1
