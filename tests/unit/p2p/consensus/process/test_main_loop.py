@@ -273,12 +273,12 @@ def run_process(monkeypatch, *messages):
         for message in messages:
             control.sendall(pipe_messages.encode_message(message))
             await asyncio.sleep(1)
+        content = b"".join(iter(partial(control.recv, 1 << 16, socket.MSG_DONTWAIT), b""))  # raises without an EOF
         control.shutdown(socket.SHUT_WR)
-        return await process
+        return await process, list(PipeDecoder(TO_CONTROL).feed(content))
 
     with control, dialled_end:
-        code = run_threadless(run())
-        return code, list(PipeDecoder(TO_CONTROL).feed(control.recv(1 << 16)))
+        return run_threadless(run())
 
 
 @pytest.fixture
