@@ -108,14 +108,20 @@ class GpuLoadMonitor:
         """Sample the GPUs with `probe`, which runs in a thread and may block."""
         self._probe = probe
         self._samples: list[GpuReading] = []
+        self._probe_lock = asyncio.Lock()
 
     async def run(self) -> None:
         """Sample until cancelled."""
         while True:
+            await self.sample()
+            await asyncio.sleep(SAMPLE_S)
+
+    async def sample(self) -> None:
+        """Read all GPUs now."""
+        async with self._probe_lock:
             snapshot = await asyncio.to_thread(self._probe)
             now = time.monotonic()
             self._samples += [GpuReading(now, gpu) for gpu in snapshot.devices]
-            await asyncio.sleep(SAMPLE_S)
 
     def latest_reading(self, gpu: Gpu) -> Gpu:
         """A GPU as it was last sampled."""

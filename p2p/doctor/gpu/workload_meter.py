@@ -81,6 +81,7 @@ class WorkloadMeter:
                 since = time.monotonic()
                 skipped_changes += counted_changes
                 counted_changes = 0
+            await self.load.sample()  # the last periodic sample may predate this change, which would hide a leak
             for gpu in jobs.gpus():
                 free_bytes[gpu.uuid].append(gpu.memory_free_bytes)
         self.net_changes += counted_changes

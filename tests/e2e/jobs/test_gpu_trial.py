@@ -22,13 +22,14 @@ from p2p.doctor.gpu.benchmark_verdicts import FASTER, SELFPLAY_BUSY
 from tests.fake_gpu.driver import FOLDER
 from tests.fake_gpu.nvml import SimulatedNvml
 from tests.fake_gpu.simulated_gpu import SimulatedGpu
+from tests.support.system.waiting import DEADLINE_S
 
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
 PROGRAM = (sys.executable, "-m", "tests.e2e.programs.gpu_trial_job")
 SHORT = partial(
     GpuBenchmarkPlan,
-    start_s=120.0,
-    limit_s=60.0,
+    start_s=DEADLINE_S,
+    limit_s=DEADLINE_S,
     total_s=900.0,
     settle_s=0.0,
     measure_s=1.0,
@@ -93,6 +94,7 @@ def test_each_planted_fault_is_named(machine: Machine):
     assert code == 1
     assert lines["GPU 0 cause"].startswith("only 1 job may use the GPU (jobs.gpu_slots_per_device is 1)")
     (gpu,) = found["measured"]["gpus"]
+    assert gpu["training"]["trouble"] == ""
     assert gpu["net"]["precision"] == "fp32"
     speeds = gpu["net"]["positions_per_s"]
     assert min(speeds["fp32"], speeds["bf16"], speeds["fp16"]) > 0

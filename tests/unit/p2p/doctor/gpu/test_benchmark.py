@@ -11,7 +11,7 @@ import pytest
 
 from managers.machine.gpu_probe import Gpu, GpuProcess, GpuSnapshot
 from managers.state.ports import ExitCause, JobExit, JobUsage
-from p2p.doctor.gpu import benchmark, job_runner, workload_meter
+from p2p.doctor.gpu import benchmark, job_runner, monitors, workload_meter
 from p2p.doctor.gpu.benchmark import (
     BenchmarkError,
     GpuBenchmark,
@@ -197,6 +197,13 @@ async def test_changes_of_net_do_not_count_while_batches_are_growing(machine):
     assert machine.jobs["selfplay-0"].leaked_bytes == 9 * LEAK_BYTES
     assert (gpu.sharing.net_changes, gpu.sharing.growth_per_net_bytes) == (6, LEAK_BYTES)
     assert gpu.selfplay.limit == "host_memory"
+
+
+@threadless_with_monotonic
+async def test_a_leak_is_found_when_nets_change_faster_than_the_gpu_is_sampled(machine, monkeypatch):
+    monkeypatch.setattr(monitors, "SAMPLE_S", 3.5)
+    (gpu,) = (await machine.benchmark(1).run()).gpus
+    assert gpu.sharing.growth_per_net_bytes == LEAK_BYTES
 
 
 @pytest.mark.parametrize(("exclusive", "limit"), [(False, "gpu_memory"), (True, "exclusive")])
