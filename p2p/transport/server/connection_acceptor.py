@@ -145,15 +145,17 @@ class ConnectionAcceptor:
 
     async def _accept_loop(self, server: web.Server) -> None:
         """Accept connections until cancelled. Any number of them, up to the caps, are set up at the same time."""
-        loop = asyncio.get_running_loop()
         while True:
             try:
-                connection, peer_address = await loop.sock_accept(self._listener)
+                # A cancelled `loop.sock_accept` can leak the connection that it has just accepted.
+                connection, peer_address = self._listener.accept()
+            except BlockingIOError:
+                await _wait_until_readable(self._listener)
             except OSError as error:
                 logger.warning("cannot accept a connection: %s", error.strerror)
                 await asyncio.sleep(ACCEPT_PAUSE_S)
-                continue
-            self._admit_connection(server, LastSendTimeSocket(fileno=connection.detach()), str(peer_address[0]))
+            else:
+                self._admit_connection(server, LastSendTimeSocket(fileno=connection.detach()), str(peer_address[0]))
 
     def take_relayed(self, connection: socket.socket, relay: str) -> None:
         """Serve a connection that another node has made through a relay, as if it had come to the port."""
@@ -239,6 +241,11 @@ def _close_if_unstarted(protocol: "TimeoutProtocol", connection: socket.socket) 
 
 async def peek_first_byte(connection: socket.socket) -> bytes:
     """Wait for the first byte and return it, but leave it in the socket. Returns b"" if the client has closed."""
+    await _wait_until_readable(connection)
+    return connection.recv(1, socket.MSG_PEEK)
+
+
+async def _wait_until_readable(connection: socket.socket) -> None:
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     loop.add_reader(connection, readable.set)
@@ -246,7 +253,6 @@ async def peek_first_byte(connection: socket.socket) -> bytes:
         await readable.wait()
     finally:
         loop.remove_reader(connection)
-    return connection.recv(1, socket.MSG_PEEK)
 
 
 class TimeoutProtocol(asyncio.BufferedProtocol):

@@ -116,9 +116,10 @@ class VirtualProcess(asyncio.SelectorEventLoop):
             self.scheduler.network.listeners[listener.getsockname()[1]] = self.machine
         return server
 
-    async def sock_accept(self, sock):
-        self.scheduler.network.listeners[sock.getsockname()[1]] = self.machine
-        return await super().sock_accept(sock)
+    def add_reader(self, sock, callback, *arguments):
+        if isinstance(sock, socket.socket) and sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            self.scheduler.network.listeners[sock.getsockname()[1]] = self.machine
+        super().add_reader(sock, callback, *arguments)
 
     async def subprocess_exec(self, *arguments, **options):
         """A real child takes no virtual time, so it must end by itself."""

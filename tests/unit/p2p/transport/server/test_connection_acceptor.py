@@ -6,6 +6,7 @@ import logging
 import resource
 import socket
 import ssl
+import warnings
 from io import BytesIO
 from pathlib import Path
 from unittest.mock import patch
@@ -196,6 +197,25 @@ def test_a_reader_that_takes_nothing_is_left():
             await runner.cleanup()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("passes", range(4))
+def test_a_connection_that_arrives_just_before_the_end_is_closed(passes, caplog):
+    async def run():
+        limits, log = ConnectionLimits(), RefusalLog(lambda: 0.0)
+        runner = create_limited_runner(web.Application(), limits, log)
+        await runner.setup()
+        listener = socket.create_server(("127.0.0.1", 0))
+        async with ConnectionAcceptor(runner, listener, limits, log):
+            await asyncio.sleep(0)
+            socket.create_connection(listener.getsockname()).close()
+            for _ in range(passes):
+                await asyncio.sleep(0)
+        await runner.cleanup()
+
+    with warnings.catch_warnings(record=True, action="always", category=ResourceWarning) as leaks:
+        asyncio.run(run())
+    assert ([str(leak.message) for leak in leaks], caplog.messages) == ([], [])
 
 
 @pytest.mark.parametrize("over_tls", [False, True])
