@@ -27,6 +27,11 @@ mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/up,workdir=$1/work" "$1/top
 rm -rf "$1"/top/etc/systemd/system/*.wants "$1/top/etc/machine-id"  # services of the real system stay out
 : > "$1/top/etc/fstab"
 ln -sf /dev/null "$1/top/etc/systemd/system/systemd-networkd-wait-online.service"  # tests give it its network, if any
+# The checkout may be in /tmp, which would otherwise be hidden by a tmpfs or emptied at boot.
+mkdir -p "$1/top/etc/tmpfiles.d"
+ln -sf /dev/null "$1/top/etc/tmpfiles.d/tmp.conf"
+ln -sf /dev/null "$1/top/etc/systemd/system/tmp.mount"
+export SYSTEMD_NSPAWN_TMPFS_TMP=0
 shift 2
 exec systemd-nspawn --register=no --keep-unit --boot --console=pipe "$@"
 """
@@ -68,13 +73,18 @@ class BootedMachine:
 
     def __enter__(self) -> Self:
         until = monotonic() + BOOT_S
-        while not self._init or self.run("systemctl is-system-running") not in {"running", "degraded"}:
-            if self._process.poll() is not None or monotonic() > until:
-                self.__exit__()
+        while not self._init or not self.run("systemctl is-system-running").endswith(("running", "degraded")):
+            if self._process.poll() is not None:
                 pytest.skip(f"no copy of this system boots: {self._log.read_text()[-300:]}")
+            if monotonic() > until:
+                self.__exit__()
+                pytest.fail(f"the copy has not booted after {BOOT_S:.0f} s: {self._log.read_text()[-300:]}")
             children = psutil.Process(self._process.pid).children()
             self._init = next((it.pid for it in children if "systemd" in it.name()), 0)
             sleep(0.2)
+        if self.run("test -f pyproject.toml && echo found") != "found":
+            self.__exit__()
+            pytest.skip(f"the copy lacks {ROOT}. To enable: move the checkout to the root file system")
         readable = {it for path in (ROOT, Path(sys.prefix), Path(sys.base_prefix)) for it in (path, *path.parents)}
         self.run(f"chmod a+rx {' '.join(map(repr, map(str, sorted(readable))))}")  # for the users of services
         return self
