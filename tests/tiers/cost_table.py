@@ -12,6 +12,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+from tests.forkserver.plugin import COST_LINE
+
 ROOT = Path(__file__).parents[2]
 TABLE = Path(__file__).with_name("costs.csv")
 FAST_CPU_S = 0.16  # per case
@@ -119,9 +121,17 @@ def scale_to_table(measurements, table):
     return summarize(measurements, slowdown)
 
 
+def read_measurements(log):
+    """The lines of one run's log. That run starts one fork server, whereas each tier starts its own."""
+    lines = [json.loads(line) for line in log.read_text().splitlines()]
+    tests = [line for line in lines if line["test"] != COST_LINE]
+    server_starts = [line for line in lines if line["test"] == COST_LINE]
+    return tests + server_starts * len(BUDGETS_CPU_S)
+
+
 def update_table(log):
     """Replace the lines of the files that were measured, and drop those of deleted files."""
-    measured = scale_to_table([json.loads(line) for line in log.read_text().splitlines()], read_table())
+    measured = scale_to_table(read_measurements(log), read_table())
     files = set(map(file_of, measured))
     kept = {name: cost for name, cost in read_table().items() if file_of(name) not in files}
     lines = [

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from tests.forkserver.plugin import COST_LINE
+from tests.tiers import cost_table
 from tests.tiers.cost_table import (
     BUDGETS_CPU_S,
     COMPARED_LINES_MIN,
@@ -73,6 +75,17 @@ def test_a_slower_host_changes_no_cost_but_a_slower_test_does():
     assert scale_to_table(measurements, table) == table | {"a.py::test_0": Cost(1, 12, 1)}
     with pytest.raises(SystemExit, match="too few"):
         scale_to_table(measurements[1:], table)
+
+
+def test_the_table_charges_the_fork_server_once_per_tier(tmp_path, monkeypatch):
+    names = [f"tests/conftest.py::test_{number}" for number in range(COMPARED_LINES_MIN)]
+    table, log = tmp_path / "costs.csv", tmp_path / "costs.jsonl"
+    table.write_text("test,cases,cpu_s,wall_s\n" + "".join(f"{name},1,3,1\n" for name in names))
+    measurements = [{"test": name, "cpu_s": 3, "wall_s": 1, "set_up": {}, "uses": []} for name in (*names, COST_LINE)]
+    log.write_text("\n".join(map(json.dumps, measurements)))
+    monkeypatch.setattr(cost_table, "TABLE", table)
+    cost_table.update_table(log)
+    assert read_table()[COST_LINE] == Cost(2, 6, 2)
 
 
 def test_each_test_is_in_exactly_one_tier():
