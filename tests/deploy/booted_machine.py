@@ -73,7 +73,7 @@ class BootedMachine:
 
     def __enter__(self) -> Self:
         until = monotonic() + BOOT_S
-        while not self._init or not self.run("systemctl is-system-running").endswith(("running", "degraded")):
+        while not self._has_booted():
             if self._process.poll() is not None:
                 pytest.skip(f"no copy of this system boots: {self._log.read_text()[-300:]}")
             if monotonic() > until:
@@ -88,6 +88,12 @@ class BootedMachine:
         readable = {it for path in (ROOT, Path(sys.prefix), Path(sys.base_prefix)) for it in (path, *path.parents)}
         self.run(f"chmod a+rx {' '.join(map(repr, map(str, sorted(readable))))}")  # for the users of services
         return self
+
+    def _has_booted(self) -> bool:
+        if not self._init:
+            return False
+        # If the copy lacks the checkout, an error from `cd` precedes the state.
+        return self.run("systemctl is-system-running").endswith(("running", "degraded"))
 
     def __exit__(self, *_: object) -> None:
         for number in (signal.SIGTERM, signal.SIGTERM, signal.SIGKILL):  # halt, halt at once, end
