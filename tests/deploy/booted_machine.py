@@ -36,6 +36,8 @@ shift 2
 exec systemd-nspawn --register=no --keep-unit --boot --console=pipe "$@"
 """
 VARIABLES = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
+# Lets a unit run the Python of the tests, which may be in a home folder or a temporary one
+UNIT_OVERRIDES = "ProtectHome=no\nPrivateTmp=no\n"
 BOOT_S = 150.0
 END_S = 30.0
 

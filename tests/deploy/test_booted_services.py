@@ -3,15 +3,14 @@
 import sys
 from pathlib import Path
 
-from tests.deploy.booted_machine import BootedMachine
+from tests.deploy.booted_machine import UNIT_OVERRIDES, BootedMachine
 
 NODE, COLLECTOR = "ringrift-p2p", "streaming-data-collector"
 SYNC = f"{sys.prefix}/bin/ringrift sync games --every 2 --data-dir /var/lib/ringrift"
-HOME = "ProtectHome=no\nPrivateTmp=no\n"  # Python may be in a home folder here, or below /var/tmp
 CHANGES = {  # a minute is long for a test
-    NODE: f"{HOME}WatchdogSec=10\nRestartSec=1",
-    "unified-ai-loop": HOME,
-    COLLECTOR: f"{HOME}ExecStart=\nExecStart={SYNC}",
+    NODE: f"{UNIT_OVERRIDES}WatchdogSec=10\nRestartSec=1",
+    "unified-ai-loop": UNIT_OVERRIDES,
+    COLLECTOR: f"{UNIT_OVERRIDES}ExecStart=\nExecStart={SYNC}",
 }
 
 

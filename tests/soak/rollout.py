@@ -16,7 +16,7 @@ from pathlib import Path
 from time import monotonic
 
 from ringrift_core.config.environment import cache_dir
-from tests.deploy.booted_machine import BootedMachine
+from tests.deploy.booted_machine import UNIT_OVERRIDES, BootedMachine
 from tests.soak.servers import HOSTS, TOKENS, hosts
 from tests.tidy import ROOT
 
@@ -41,7 +41,7 @@ for version in one two; do
 done
 mkdir -p /etc/systemd/system/ringrift-p2p.service.d /var/cache
 cp -a '{cache}' /var/cache/ringrift
-printf '[Service]\\nProtectHome=no\\nCPUQuota=100%%\\n' > /etc/systemd/system/ringrift-p2p.service.d/test.conf
+printf '[Service]\\n{overrides}CPUQuota=100%%\\n' > /etc/systemd/system/ringrift-p2p.service.d/test.conf
 """
 
 
@@ -56,7 +56,11 @@ def main() -> int:
     write_files(folder)
     keys = {"public_key": (folder / "key.pub").read_text(), "host_key": (folder / "host_key").read_text()}
     prepare = PREPARE.format(
-        **{name: it.strip() for name, it in keys.items()}, sshd=SSHD, prefix=sys.prefix, cache=cache_dir()
+        **{name: it.strip() for name, it in keys.items()},
+        sshd=SSHD,
+        prefix=sys.prefix,
+        cache=cache_dir(),
+        overrides=UNIT_OVERRIDES,
     )
     net = "rollout"
     hosts(net, "up", "desk/public", *(f"{name}/public" for name in NAMES))
