@@ -65,11 +65,16 @@ def is_readable(file):
 
 
 def install_clock(patch, scheduler):
-    epoch = 60 * math.ceil(time.time() / 60) - scheduler.now  # near the real time, which files get
     real_monotonic = time.monotonic
     real_sleep = time.sleep
     real_clock_gettime = time.clock_gettime
     read_socket = socket.SocketIO.readinto
+
+    def monotonic():
+        return scheduler.current.time() if scheduler.current else scheduler.now
+
+    def wall_time():
+        return scheduler.true_time() + (scheduler.current.clocks.ahead_s if scheduler.current else 0.0)
 
     def sleep(seconds):
         if scheduler.current is None:
@@ -86,8 +91,8 @@ def install_clock(patch, scheduler):
         return read_socket(stream, buffer)
 
     replacements = {
-        time.monotonic: lambda: scheduler.now,
-        time.time: lambda: epoch + scheduler.now,
+        time.monotonic: monotonic,
+        time.time: wall_time,
         time.sleep: sleep,
         time.clock_gettime: clock_gettime,
     }

@@ -54,6 +54,7 @@ class VirtualCluster(ProcessCluster):
         self.nodes = {}  # the latest Node of each name
         self.on_node = []  # functions that are called with each new Node, before it starts
         self._shutdowns = {}
+        self._suspended_at = {}
         self._build_node = orchestrator.Node
         install_clock(patch, self.scheduler)
         self.machines = install_machines(patch, self.scheduler)
@@ -128,7 +129,7 @@ class VirtualCluster(ProcessCluster):
         crashed = shutil.copytree(folder, f"{folder}.crashed", symlinks=True, ignore=shutil.ignore_patterns("*.sock"))
         self.scheduler.kill(name, WAIT_S)
         del self.processes[name]
-        self.frozen.discard(name)
+        self.unfreeze(name)
         shutil.rmtree(folder)
         shutil.move(crashed, folder)
 
@@ -139,8 +140,19 @@ class VirtualCluster(ProcessCluster):
 
     def unfreeze(self, name):
         self.frozen.discard(name)
+        if name in self._suspended_at:
+            self.scheduler.clocks[name].slept_s += self.scheduler.now - self._suspended_at.pop(name)
         for process in self.scheduler.processes_on(name):
             process.is_frozen = False
+
+    def suspend(self, name):
+        """As a laptop that sleeps until `unfreeze`: unlike in a frozen process, its timers do not run out meanwhile."""
+        self.freeze(name)
+        self._suspended_at.setdefault(name, self.scheduler.now)
+
+    def set_clock(self, name, ahead_s):
+        """Step a machine's wall clock to so many seconds ahead of the true time."""
+        self.scheduler.clocks[name].ahead_s = ahead_s
 
     def raft_process(self, name):
         """None while the node has none."""

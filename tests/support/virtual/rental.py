@@ -1,6 +1,5 @@
 """A provider of machines for virtual nodes. Tests start the nodes of rented machines with `start_guest`."""
 
-import time
 from contextlib import nullcontext
 from unittest.mock import AsyncMock
 
@@ -19,7 +18,8 @@ RENTED_MACHINE = {"CONTAINER_ID": "1", "CONTAINER_API_KEY": KEY, "RENTAL_URL": U
 def open_market(cluster, hosts=1, *, has_stop_times=True):
     timings = MarketTimings(making_s=(1, 1), loading_s=(1, 1), listed_s=(0, 0))
     price = TrafficPrice(**dict.fromkeys(TrafficPrice.model_fields, 0.001))
-    market = Market([Host(f"host-{number}", traffic_price=price) for number in range(hosts)], time.time, timings)
+    offered = [Host(f"host-{number}", traffic_price=price) for number in range(hosts)]
+    market = Market(offered, cluster.scheduler.true_time, timings)
     market.account = Account(market, ends=has_stop_times)
     account = nullcontext(market.account)
     cluster.patch.setattr("p2p.rental.service.open_provider_client", lambda *_: account)

@@ -9,7 +9,10 @@ import select
 import selectors
 import socket
 import threading
+import time
+from collections import defaultdict
 from contextlib import suppress
+from dataclasses import dataclass
 from unittest import mock
 
 PASS_S = 2e-5  # per pass of a loop: signed calls need a clock that moves
@@ -19,6 +22,14 @@ CHILD_POLL_MS = 50  # real time
 
 class WouldBlock(BaseException):
     """Raised by work for a thread where it would wait; the work is run again later."""
+
+
+@dataclass
+class MachineClocks:
+    """How the clocks of a machine differ from the true time. Tests may change them while its node runs."""
+
+    ahead_s: float = 0.0  # of the wall clock
+    slept_s: float = 0.0  # missing from the monotonic clock and the timers, but not from the time since boot
 
 
 class Network:
@@ -65,6 +76,7 @@ class VirtualProcess(asyncio.SelectorEventLoop):
     def __init__(self, scheduler, machine, main):
         self.scheduler = scheduler
         self.machine = machine
+        self.clocks = scheduler.clocks[machine]
         self.wake_at = 0.0
         self.is_frozen = False
         self.is_killed = False
@@ -75,7 +87,7 @@ class VirtualProcess(asyncio.SelectorEventLoop):
         self.main = self.create_task(main)
 
     def time(self):
-        return self.scheduler.now
+        return self.scheduler.now - self.clocks.slept_s
 
     def run_in_executor(self, _executor, work, *arguments):
         """Work for a thread runs in the next pass, and takes no time."""
@@ -166,6 +178,8 @@ class Scheduler:
 
     def __init__(self):
         self.now = 1000.0
+        self.clocks = defaultdict(MachineClocks)  # by machine
+        self._epoch = 60 * math.ceil(time.time() / 60) - self.now  # near the real time, which files get
         self.timer_slack_s = 0.0  # the least step of the clock; some seconds make long waits of a single node cheap
         self.network = Network()
         self.processes = []
@@ -173,6 +187,10 @@ class Scheduler:
         self.real_children = []
         self.errors = []  # unexpected exceptions, which fail the test at its end
         self._lock = threading.RLock()  # commands send their requests from several threads
+
+    def true_time(self):
+        """Unix seconds, whatever the clock of the calling machine says."""
+        return self._epoch + self.now
 
     def spawn(self, machine, main):
         with mock.patch.object(self, "current", None):  # the new loop's sockets are not those of its parent
