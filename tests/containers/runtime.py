@@ -43,6 +43,9 @@ class Container:
         command += self._build_root(resolver_options)
         for path, mount in spec.mounts.items():
             command += self._prepare_volume(path, mount, cold_cache)
+        # Scripts name their interpreter by its path on this machine, which may lie inside a volume, such as /tmp.
+        for path in (sys.base_prefix, sys.prefix):
+            command += _bind("--ro-bind", path, path)
         command += ["--remount-ro", "/"] if spec.read_only else []
         with (folder / "log").open("ab") as log:
             command += self._as_user(spec.command)
@@ -113,7 +116,7 @@ class Container:
             "/sys/fs/cgroup/memory.max": spec.memory_bytes or "max",
             "/sys/fs/cgroup/memory.current": 0,
         }
-        sources = {path: path for path in (*SYSTEM, sys.base_prefix, sys.prefix) if os.path.exists(path)}
+        sources = {path: path for path in SYSTEM if os.path.exists(path)}
         sources |= {"/opt/ringrift": sys.prefix} | {f"/opt/source/{name}": ROOT / name for name in PACKAGES}
         for path, text in files.items():
             sources[path] = self._scratch / os.path.basename(path)
