@@ -37,7 +37,7 @@ STEP = (0.15, 1.0)  # a training step with BATCH_MIN samples
 USUAL_STEPS = 2500  # the assumed length of a run whose steps are not configured
 THREADS_POWER = 0.6  # the speed of a training run grows with this power of its number of cores
 COMPILE_S = 90.0  # the time to compile all kernels for the first games
-FASTER = 2.0  # how much faster a machine may be than the measured one
+FASTER = 8.0  # how much faster a machine may be than the measured one: an EPYC with bf16 takes 0.018 s for a STEP
 SLOWER = 3.0  # how much slower it may be
 GPU_FASTER = 20.0  # how much faster a GPU may be than a core
 

@@ -83,3 +83,10 @@ def test_the_wait_for_a_gauntlet_covers_both_games_and_training(monkeypatch):
     game_s = durations.NET_GAME[0]
     assert work_s(build_model().first_gauntlet_delay(GAME)) == pytest.approx(games * game_s + steps * STEP_S)
     assert work_s(build_model().owed_learning_time(GAME, START)) == pytest.approx(100 + 50 * game_s)
+
+
+def test_the_range_of_a_guess_includes_a_fast_cpu():
+    """These are the times of the demo's first training run and gauntlet on an EPYC with AVX-512 and bf16."""
+    model = build_model(bootstrap_steps=400)
+    assert model.job_duration(GAME, "training").low_s <= 12
+    assert model.job_duration(GAME, "gauntlet").low_s <= 14
