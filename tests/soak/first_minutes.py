@@ -19,13 +19,15 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, field
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 
 import aiohttp
 
 from p2p.local_cluster.launch_plan import plan_nodes
+from p2p.membership.liveness.heartbeat_sender import BEATS_PER_LEASE
 from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.settings_sections import JobSettings
 from tests.browser.chromium import Page, chromium
 from tests.support.system.ports import free_port
 
@@ -36,7 +38,8 @@ RUN_S = 3600.0
 STAY_S = 30.0  # that the cluster is watched after its champion
 MOVES_S, REPLAY_S = 60.0, 90.0
 APART = 0.2  # by which the forecasts of the nodes may differ
-AGREEING = 0.9  # of the moments; news takes up to two heartbeats to reach all nodes
+# For how long they may differ by more: a job's news takes one heartbeat to the leader, and one more to the other nodes.
+APART_S = 2 * JobSettings().lease_seconds / BEATS_PER_LEASE
 SOON_S = 20.0  # a forecast below this is not compared
 BYTES_MAX, REQUESTS_PER_S = 200_000, 2.0
 READY = b"Your champion is ready"
@@ -182,16 +185,28 @@ def look_of(at_s: float, game: dict) -> NodeSample:
     return NodeSample(at_s, game["step"]["number"], game["step"]["share"], times, game["step"]["text"])
 
 
+def forecast_spread(moment: list[NodeSample]) -> float:
+    """By how much the nodes' forecasts of the verdict differ, as a share of the latest one."""
+    likely_s = [sample.verdict[1] or 0.0 for sample in moment]
+    latest_s = max(likely_s)
+    return (latest_s - min(likely_s)) / latest_s if latest_s >= SOON_S else 0.0
+
+
+def longest_disagreement_s(looks: list[list[NodeSample]]) -> float:
+    """The longest time for which the nodes' forecasts differed by more than APART at every poll."""
+    periods = groupby(looks, key=lambda moment: forecast_spread(moment) > APART)
+    disagreements = [list(moments) for is_apart, moments in periods if is_apart]
+    return max((round(moments[-1][0].at_s - moments[0][0].at_s, 1) for moments in disagreements), default=0.0)
+
+
 def forecasts_of(looks: list[list[NodeSample]], champion_s: float) -> dict[str, object]:
     """Whether the nodes agreed, their bars only rose, and the first forecasts of the first candidate held."""
     first = next((looks[:end] for end in range(1, len(looks)) if looks[end][0].step < looks[end - 1][0].step), looks)
     ended_s = champion_s if first is looks else first[-1][0].at_s
-    likely = [[it.verdict[1] or 0.0 for it in moment] for moment in first]
-    apart = [(max(it) - min(it)) / max(it) for it in likely if max(it) >= SOON_S]
     shares = ((a, b) for before, after in pairwise(first) for a, b in zip(before, after, strict=True))
     found: dict[str, object] = {
-        "agreeing": round(sum(it <= APART for it in apart) / len(apart), 2),
-        "most_apart": round(max(apart), 2),
+        "apart_s": longest_disagreement_s(first),
+        "most_apart": round(max(map(forecast_spread, first)), 2),
         "bars_back": sum(a.step == b.step and (b.share or 0.0) < (a.share or 0.0) for a, b in shares),
     }
     for name, step, actual_s in (("champion", 0, champion_s), ("verdict", 2, ended_s)):
@@ -235,7 +250,7 @@ def faults_of(found: dict) -> list[str]:
     checks = {
         "the page stood still": found["moved_s"] - found["answered_s"] <= MOVES_S,
         "no game could be replayed": found["replayed_s"] - found["first_game_s"] <= REPLAY_S,
-        "the nodes disagreed": found["agreeing"] >= AGREEING,
+        "the nodes disagreed": found["apart_s"] <= APART_S,
         "a bar went back": not found["bars_back"],
         "the page cost too much": found["page_bytes"] <= BYTES_MAX and found["requests_per_s"] <= REQUESTS_PER_S,
         "the page had errors": not found["errors"],
