@@ -141,9 +141,9 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
 
-gpu-sim: $(VENV)/dev.stamp kernels  ## training and selfplay share a simulated GPU, on real nodes of three sizes
+gpu-sim: $(VENV)/dev.stamp kernels  ## on an idle host: training and selfplay share a simulated GPU, on real nodes of three sizes
 	rm -rf $(OUT)/gpu-sim
-	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim
+	$(BIN)/python -m tests.soak.gpu_sharing $(OUT)/gpu-sim --host-cpu
 
 upgrade: $(VENV)/dev.stamp kernels  ## upgrades from 0.5.0 and 0.4.0 with real nodes: rolling, back, finalized under kill -9, old nodes that return
 	rm -rf $(OUT)/rolling $(OUT)/finalize

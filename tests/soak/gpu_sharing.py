@@ -1,10 +1,13 @@
 """Training and selfplay share the simulated GPU of a real node with default settings.
 
-    python -m tests.soak.gpu_sharing FOLDER [--machine NAME] [--size SIZE] [--minutes N]
+    python -m tests.soak.gpu_sharing FOLDER [--machine NAME] [--size SIZE] [--minutes N] [--host-cpu]
 
 The node starts with a champion and runs its loop until two training runs have finished. Meanwhile 40 further
 nets are added, seconds apart. One line of JSON for each machine; the exit code is 1 if any of them
 lists `faults`. docs/design/simulated-gpu.md has the limits.
+
+Jobs are charged the CPU time of the cost model. With `--host-cpu` they are charged what they really use, so the figures
+include the cost of our own code, and depend on the host's speed and load.
 """
 
 import argparse
@@ -181,12 +184,13 @@ def main() -> int:
     parser.add_argument("--machine", action="append", choices=MACHINES, help="GPU memory and cores; default: all")
     parser.add_argument("--size", default=Scenario.size, choices=ARCHS, help="of the net")
     parser.add_argument("--minutes", type=float, default=Scenario.minutes, help="limit for each machine")
+    parser.add_argument("--host-cpu", action="store_true", help="charge jobs their real CPU time")
     args = parser.parse_args()
     args.folder.mkdir(parents=True, exist_ok=True)
     logging.basicConfig(filename=args.folder / "log", level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
     failed = False
     for name in args.machine or MACHINES:
-        scenario = Scenario(*MACHINES[name], args.size, minutes=args.minutes, host_cpu=True)
+        scenario = Scenario(*MACHINES[name], args.size, minutes=args.minutes, host_cpu=args.host_cpu)
         result = asyncio.run(measure(args.folder / name, scenario))
         print(json.dumps({"machine": name, **asdict(result), "faults": result.faults(scenario)}), flush=True)
         failed |= bool(result.faults(scenario))
