@@ -124,7 +124,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	$(BIN)/python -m tests.soak.peer_lists $(OUT)/peer-lists
 	$(BIN)/python -m tests.soak.stopped_raft $(OUT)/stopped-raft --minutes 10
 	$(BIN)/python -m tests.soak.manager_methods
-	$(BIN)/python -m tests.soak.tls_bodies --bodies 1000
+	RINGRIFT_TEST_SCALE=42 $(BIN)/python -m pytest tests/e2e/node/test_tls_bodies.py
 	rm -rf $(OUT)/slurm
 	$(BIN)/python -m tests.soak.slurm_loop $(CURDIR)/$(OUT)/slurm
 	rm -rf $(OUT)/upgrade

@@ -48,7 +48,6 @@ ON_LOOPBACK = (
     "tests.soak.settings_elections FOLDER --nodes 3 --kills 1",
     "tests.soak.slurm_loop FOLDER",
     "tests.soak.stopped_raft FOLDER --minutes 1 --least-share 0.8",  # the killed job's restart weighs more
-    "tests.soak.tls_bodies --bodies 6",
     "tests.soak.upgrade FOLDER --released 57c4ef85",
 )
 IN_NAMESPACES = (
